@@ -38,7 +38,7 @@ pub struct HistoryBlocks {
 /// A block that holds only whole history entries.
 #[derive(Debug)]
 pub(super) struct HistoryBlock {
-    pub(super) entries: EntryRange,
+    pub(super) entries: HistoryRange,
     pub(super) location: BlockLocation,
 }
 
@@ -55,13 +55,13 @@ pub(super) struct BlockLocation {
 
 /// A summary of consecutive history entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct EntryRange {
+pub(super) struct HistoryRange {
     pub(super) ids: RangeInclusive<u64>,
     pub(super) count: u64,
     digest_sum: u128,
 }
 
-impl EntryRange {
+impl HistoryRange {
     pub(super) const fn new(entry: &HistoryEntry) -> Self {
         Self { ids: entry.id..=entry.id, count: 1, digest_sum: entry.digest() }
     }
@@ -91,7 +91,7 @@ impl PreviousSnapshot {
         &self,
         id: u64,
         state: &State,
-    ) -> Option<(EntryRange, CompressedBlock)> {
+    ) -> Option<(HistoryRange, CompressedBlock)> {
         let blocks = &self.blocks.blocks;
         let position = blocks.binary_search_by_key(&id, |block| *block.entries.ids.start()).ok()?;
         let block = blocks.get(position).filter(|block| block.entries.is_unchanged_in(state))?;

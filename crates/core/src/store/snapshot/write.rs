@@ -10,7 +10,7 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 use super::block::{BlockHeader, CompressedBlock};
 use super::block_cipher::BlockCipher;
-use super::reuse::{BlockLocation, EntryRange, HistoryBlock, HistoryBlocks, PreviousSnapshot};
+use super::reuse::{BlockLocation, HistoryBlock, HistoryBlocks, HistoryRange, PreviousSnapshot};
 use super::{
     BLOCK_BYTES, ENCRYPTED_VERSION, END_MAGIC, MAGIC, MAX_ROW_BYTES, SnapshotFileError,
     SnapshotFileHeader, SnapshotFileInfo, State, VERSION, block,
@@ -115,7 +115,7 @@ struct SnapshotFileWriter<P> {
     rows: Vec<u8>,
     out: Vec<u8>,
     /// The entries of the current block, if it holds only whole history entries.
-    entries: Option<EntryRange>,
+    entries: Option<HistoryRange>,
     row_count: u64,
     row_blocks: u64,
     reusable: Vec<HistoryBlock>,
@@ -210,7 +210,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         if let Some(entries) = &mut self.entries {
             entries.push(entry);
         } else if self.rows.is_empty() && bytes <= BLOCK_BYTES {
-            self.entries = Some(EntryRange::new(entry));
+            self.entries = Some(HistoryRange::new(entry));
         }
         self.row(&row)
     }
@@ -256,7 +256,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
     fn row_block(
         &mut self,
         compressed: &CompressedBlock,
-        entries: Option<EntryRange>,
+        entries: Option<HistoryRange>,
     ) -> io::Result<()> {
         let header = self.block(compressed)?;
         let offset = self.bytes - header.length as u64;

@@ -134,7 +134,7 @@ fn corrupt_block_is_encoded_again() {
     let mut snapshots = Snapshots::with_history();
     let offset = snapshots.previous.as_ref().unwrap().blocks.blocks[1].location.offset;
     let mut bytes = fs::read(snapshots.previous_path()).unwrap();
-    bytes[offset as usize + 500] ^= 1;
+    bytes[usize::try_from(offset).unwrap() + 500] ^= 1;
     fs::write(snapshots.previous_path(), bytes).unwrap();
     assert_eq!(snapshots.take(), 2);
 }

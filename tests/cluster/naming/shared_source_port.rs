@@ -57,7 +57,7 @@ async fn simultaneous_connections_from_one_port_keep_their_instances() {
             let endpoint = Endpoint::from_static("http://localhost");
             let channel = endpoint.connect_with_connector(Established(Some(stream))).await.unwrap();
             let mut provider = NamingClient(GrpcClient::set_up_on_channel(channel).await.unwrap());
-            let port = 8000 + providers.len() as u16;
+            let port = 8000 + u16::try_from(providers.len()).unwrap();
             provider.register("orders", port).await;
             providers.push(provider);
             ports.push(u64::from(port));

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod cluster_conflict;
 pub(crate) mod cluster_secret;
+mod damaged_snapshot;
 mod divergence;
 mod election;
 mod endurance;

@@ -88,7 +88,8 @@ pub struct SnapshotDir {
     cluster_id: Arc<std::sync::OnceLock<u64>>,
     keys: Keys,
     newest: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
-    /// The log ID of the newest snapshot that this process has fully read or written.
+    /// The log ID of the newest snapshot that this process has fully read or written. `None` once
+    /// that file has failed a later verification.
     verified: Mutex<Option<LogId>>,
     failures: Mutex<BuildFailures>,
     /// The file of the last successful build. Locked during a build, which continues if the request
@@ -233,27 +234,26 @@ impl SnapshotDir {
         Ok(())
     }
 
-    /// Verifies the current snapshot, unless this process already has. Returns false if it is
-    /// corrupt and must be replaced. Blocking and rate-limited.
+    /// Verifies the whole current snapshot. Returns false if it is corrupt or missing and must be
+    /// replaced. It then no longer counts as verified. Blocking and rate-limited.
     pub(crate) fn verify_newest(&self, host: &Host) -> bool {
         let Some(RaftSnapshot { meta, snapshot }) = self.current() else { return true };
-        let Some(id) = meta.last_log_id.filter(|id| Some(*id) > self.verified()) else {
+        let Some(id) = meta.last_log_id else { return true };
+        let throttle = |bytes| self.throttle(host, bytes);
+        let Err(error) = snapshot::verify_with_keys(snapshot.path(), &self.keys, throttle) else {
+            self.mark_verified(id);
             return true;
         };
-        let throttle = |bytes| self.throttle(host, bytes);
-        match snapshot::verify_with_keys(snapshot.path(), &self.keys, throttle) {
-            Ok(_) => {
-                self.mark_verified(id);
-                true
-            }
-            // Do not report corruption if the node is stopping, or a newer snapshot has replaced
-            // this one.
-            Err(_) if self.stopping.load(Ordering::Relaxed) || self.verified() > Some(id) => true,
-            Err(error) => {
-                log_verification_error(&id, snapshot.path(), &error);
-                false
-            }
+        let mut verified = self.verified.lock();
+        // Do not report corruption if the node is stopping, or a newer snapshot has replaced this
+        // one.
+        if self.stopping.load(Ordering::Relaxed) || *verified > Some(id) {
+            return true;
         }
+        *verified = None;
+        drop(verified);
+        log_verification_error(&id, snapshot.path(), &error);
+        false
     }
 
     /// Returns the log ID of the newest verified snapshot, up to which the log may be purged.

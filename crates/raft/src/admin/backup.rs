@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -60,6 +61,12 @@ pub enum BackupError {
 /// Discards the backups that an earlier process retained.
 pub(crate) fn discard_leftovers(dir: &Path) -> io::Result<()> {
     slow_delete::discard(dir)
+}
+
+/// Returns whether two paths are links to one file.
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    let identity = |path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    identity(one).is_some_and(|found| identity(other) == Some(found))
 }
 
 /// Copies a file atomically.
@@ -145,10 +152,9 @@ impl BackupDir {
         fs::create_dir_all(&self.path)?;
         let backup_path = self.path.join(format!("{name}.{SUFFIX}"));
         match fs::hard_link(path, &backup_path) {
-            // Reuse the existing file: a backup with this name is at the same log position, so it
-            // has the same content.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            // Copy the file if it cannot be linked, for example from another file system.
+            Err(_) if is_same_file(path, &backup_path) => {}
+            // Copy the file if it cannot be linked. It may be on another file system, or it may
+            // replace a damaged snapshot that an earlier backup retained under this name.
             Err(_) => copy(path, &backup_path)?,
             Ok(()) => {}
         }

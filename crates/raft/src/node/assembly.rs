@@ -100,7 +100,7 @@ impl NodeState {
         let instances = Arc::new(InstanceSync::new(&context, settings));
         let queries = Arc::new(QueryHandlerSlot::default());
         let snapshots = Arc::clone(&context.replica.snapshots);
-        let snapshotter = Arc::new(Snapshotter::new(&context));
+        let snapshotter = Arc::new(Snapshotter::new(&context, &network.snapshot_transfers));
         let receiver = Arc::new(SnapshotReceiver::new(&snapshots));
         let handlers = PeerHandlers {
             handshaker: Arc::clone(&handshaker),
@@ -135,7 +135,11 @@ impl NodeState {
         let (trimmer, retention) =
             (HistoryTrimmer::new(&context, &proposer, &readiness), settings.history);
         tasks.restartable("history retention", trimmer, move |it| it.run(retention));
-        tasks.restartable("snapshot check", Arc::clone(&snapshotter), Snapshotter::verify_snapshot);
+        tasks.restartable(
+            "snapshot check",
+            Arc::clone(&snapshotter),
+            Snapshotter::repair_snapshots,
+        );
         let dirs = ["", "snapshot", "backup", "sled"].map(|name| settings.data_dir.join(name));
         tasks.restartable("file deletion", (context.clone(), dirs), |(context, dirs)| {
             delete_discarded_files(context.log, context.tasks, dirs.into())

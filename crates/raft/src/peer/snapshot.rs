@@ -23,7 +23,7 @@ use self::sender::{PutFuture, SnapshotSender};
 use super::codec::{MalformedMessage, log_id_from_wire, log_id_to_wire, vote_to_wire};
 use super::{HANDSHAKE_REQUIRED, PeerConnection, generated};
 use crate::membership::format;
-use crate::snapshot::RaftSnapshot;
+use crate::snapshot::{RaftSnapshot, SnapshotFile};
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
 type TransferError = StreamingError<TypeConfig>;
@@ -102,9 +102,7 @@ pub(super) async fn send(
             index,
             header.size_bytes,
         );
-        let path = snapshot.snapshot.path().to_owned();
-        // The open file stays intact until the transfer ends, even if the snapshot is discarded.
-        let file = Arc::new(host.run_blocking(move || slow_delete::open(&path)).await??);
+        let file = Arc::new(host.run_blocking(move || open(&snapshot.snapshot)).await??);
         let mut sender = SnapshotSender::new(&host, Arc::clone(&file), header.clone(), &hold);
         match sender.run(|message| put_chunk(connection, message)).await {
             Err(status) if status.code() == Code::Unimplemented => {
@@ -120,10 +118,12 @@ pub(super) async fn send(
         closed = cancel => return Err(StreamingError::Closed(closed)),
         sent = sending => sent,
     };
-    if sent.as_ref().is_err_and(|status| status.code() == Code::Aborted) {
+    match &sent {
         // The log was purged past this snapshot during the transfer. The connection did not fail,
         // so send the newer snapshot without a backoff.
-        connection.failures = 0;
+        Err(status) if status.code() == Code::Aborted => connection.failures = 0,
+        Err(_) => connection.network.snapshot_transfers.report_failure(),
+        Ok(_) => {}
     }
     let vote = sent.map_err(|status: Status| {
         tracing::info!(node, index, why = status.message(), "snapshot transfer aborted");
@@ -135,6 +135,18 @@ pub(super) async fn send(
     })?;
     tracing::info!(node, index, "snapshot transfer completed");
     Ok(SnapshotResponse::new(vote))
+}
+
+/// Opens a snapshot for a transfer. The file stays intact until it is closed, even if the snapshot
+/// is discarded. Blocking.
+fn open(snapshot: &SnapshotFile) -> io::Result<File> {
+    let file = slow_delete::open(snapshot.path())?;
+    // The peer would wait for the missing end of a truncated file.
+    if file.metadata()?.len() != snapshot.size_bytes() {
+        let message = format!("the size of {} has changed", snapshot.path().display());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
+    Ok(file)
 }
 
 /// Sends one chunk to the peer's current address.

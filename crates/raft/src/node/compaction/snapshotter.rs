@@ -1,4 +1,4 @@
-//! Builds snapshots one at a time, and registers them with Raft.
+//! Builds snapshots one at a time, registers them with Raft, and replaces a damaged one.
 
 use std::io;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica, build};
 use crate::node::tasks::NodeTasks;
+use crate::peer::snapshot::transfers::SnapshotTransfers;
 use crate::types::{LogId, LogIndex, log_id};
 
 /// Maximum time to wait for a new snapshot to appear in openraft's metrics.
@@ -22,30 +23,51 @@ pub(crate) struct Snapshotter {
     raft: Raft,
     replica: Arc<Replica>,
     tasks: Arc<NodeTasks>,
+    transfers: Arc<SnapshotTransfers>,
     /// Held while a snapshot is built.
     lock: tokio::sync::Mutex<()>,
 }
 
 impl Snapshotter {
-    pub(crate) fn new(context: &NodeContext) -> Self {
+    pub(crate) fn new(context: &NodeContext, transfers: &Arc<SnapshotTransfers>) -> Self {
         Self {
             raft: context.raft.clone(),
             replica: Arc::clone(&context.replica),
             tasks: Arc::clone(&context.tasks),
+            transfers: Arc::clone(transfers),
             lock: tokio::sync::Mutex::new(()),
         }
     }
 
-    /// Verifies the whole current snapshot, because startup read only its header. Builds a new
-    /// snapshot if the file is corrupt.
-    pub(crate) async fn verify_snapshot(self: Arc<Self>) {
-        let (snapshots, host) = (Arc::clone(&self.replica.snapshots), self.tasks.host().clone());
-        let is_valid = self.tasks.host().run_blocking(move || snapshots.verify_newest(&host)).await;
-        if matches!(is_valid, Ok(false))
+    /// Verifies the current snapshot at startup and after each failed transfer, and replaces it if
+    /// it is damaged. Raft would otherwise send the same file until the next snapshot is due.
+    pub(crate) async fn repair_snapshots(self: Arc<Self>) {
+        let snapshots = &self.replica.snapshots;
+        let current = snapshots.current().and_then(|current| current.meta.last_log_id);
+        // Startup reads only the header, unless it loads the state from the snapshot.
+        if snapshots.verified() < current {
+            self.replace_if_damaged().await;
+        }
+        loop {
+            self.transfers.wait_for_failure().await;
+            self.replace_if_damaged().await;
+        }
+    }
+
+    async fn replace_if_damaged(&self) {
+        if self.is_damaged().await
             && let Err(error) = self.take_snapshot().await
         {
-            tracing::error!(%error, "failed to replace the corrupt snapshot; it remains until the next snapshot");
+            tracing::error!(%error, "failed to replace the damaged snapshot");
         }
+    }
+
+    /// Reads the whole current snapshot, and returns whether it is corrupt or missing.
+    async fn is_damaged(&self) -> bool {
+        let snapshots = Arc::clone(&self.replica.snapshots);
+        let host = self.tasks.host().clone();
+        let is_valid = self.tasks.host().run_blocking(move || snapshots.verify_newest(&host)).await;
+        matches!(is_valid, Ok(false))
     }
 
     /// Builds a snapshot of the applied state, concurrently with apply, and registers it with Raft.
@@ -67,7 +89,8 @@ impl Snapshotter {
                 "cannot take a snapshot: no log entry has been applied yet",
             ));
         };
-        if self.replica.snapshots.verified() < Some(at) {
+        // Without new entries, the caller gets the existing file, which may be old.
+        if self.replica.snapshots.verified() < Some(at) || self.is_damaged().await {
             // A store that is behind the newest snapshot is rebuilt after a crash. That is slow but
             // safe, so the result does not matter.
             drop(timeout(STORE_SYNC_TIMEOUT, self.replica.disk.sync()).await);

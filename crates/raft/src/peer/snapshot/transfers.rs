@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::types::{LogIndex, NodeId};
@@ -20,7 +21,10 @@ const RETENTION_AFTER_TRANSFER: Duration = Duration::from_secs(5);
 
 /// The outgoing snapshot transfers.
 #[derive(Debug, Default)]
-pub(crate) struct SnapshotTransfers(Mutex<TransferTable>);
+pub(crate) struct SnapshotTransfers {
+    table: Mutex<TransferTable>,
+    failure: Notify,
+}
 
 #[derive(Debug, Default)]
 struct TransferTable {
@@ -79,12 +83,22 @@ impl SnapshotTransfers {
     /// Registers the transfer to node `to` of a snapshot whose last entry is `index`. The transfer
     /// is marked outdated at once if later entries have already been purged.
     pub(super) fn begin(&self, to: NodeId, index: LogIndex, size_bytes: u64) -> LogRetentionGuard {
-        let mut transfers = self.0.lock();
+        let mut transfers = self.table.lock();
         let (is_outdated, last_progress) =
             (AtomicBool::new(index < transfers.purged), Mutex::new(None));
         let progress = Arc::new(TransferProgress { index, size_bytes, is_outdated, last_progress });
         transfers.by_node.insert(to, Transfer { progress: Arc::clone(&progress), ended: None });
         LogRetentionGuard(progress)
+    }
+
+    /// Records that a transfer failed, possibly because this node's file is damaged.
+    pub(super) fn report_failure(&self) {
+        self.failure.notify_one();
+    }
+
+    /// Waits until a transfer has failed since this method last returned.
+    pub(crate) async fn wait_for_failure(&self) {
+        self.failure.notified().await;
     }
 
     /// Returns the index, at most `requested`, up to which the log may be purged.
@@ -100,7 +114,7 @@ impl SnapshotTransfers {
         last_index_before: impl Fn(u64) -> Option<LogIndex>,
     ) -> LogIndex {
         let all: Vec<_> = {
-            let all = &mut self.0.lock().by_node;
+            let all = &mut self.table.lock().by_node;
             all.retain(|_, transfer| transfer.is_current());
             all.values().map(|transfer| Arc::clone(&transfer.progress)).collect()
         };
@@ -115,7 +129,7 @@ impl SnapshotTransfers {
         let upto = retained.fold(requested, LogIndex::min);
         // Update `purged` and mark the outdated transfers under one lock, so that a transfer that
         // starts concurrently either sees the new `purged` or is marked here.
-        let mut transfers = self.0.lock();
+        let mut transfers = self.table.lock();
         transfers.purged = transfers.purged.max(upto);
         for transfer in transfers.by_node.values().filter(|transfer| transfer.progress.index < upto)
         {

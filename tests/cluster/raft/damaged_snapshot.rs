@@ -1,0 +1,90 @@
+//! A snapshot that is damaged or deleted while its node runs.
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use super::snapshot_catch_up::write_until_purged;
+use crate::harness::{Cluster, Key, Node, Options};
+use crate::storage::backup::{backup, restore};
+use crate::storage::corruption::files_under;
+
+const LOGGED: &str = "snapshot verification failed";
+
+#[derive(Debug, Clone, Copy)]
+enum SnapshotDamage {
+    Overwritten,
+    Truncated,
+    Deleted,
+}
+
+impl SnapshotDamage {
+    const ALL: [Self; 3] = [Self::Overwritten, Self::Truncated, Self::Deleted];
+
+    /// Damages the file in place, which also affects its hard links.
+    fn apply(self, path: &Path) {
+        let file = OpenOptions::new().write(true).open(path).unwrap();
+        let middle = file.metadata().unwrap().len() / 2;
+        match self {
+            Self::Overwritten => file.write_all_at(b"overwritten", middle).unwrap(),
+            Self::Truncated => file.set_len(middle).unwrap(),
+            Self::Deleted => fs::remove_file(path).unwrap(),
+        }
+    }
+}
+
+fn newest_snapshot(node: &Node) -> PathBuf {
+    let files = files_under(&node.data_dir().join("snapshot")).into_iter();
+    files.filter(|path| path.extension().is_some_and(|it| it == "snap")).max().unwrap()
+}
+
+#[tokio::test]
+async fn follower_catches_up_when_snapshot_of_leader_is_damaged() {
+    let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
+    cluster.wait_for_feature_level().await;
+    let home = tempfile::tempdir().unwrap();
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    for damage in SnapshotDamage::ALL {
+        cluster.node(follower).kill();
+        let applied = cluster.client(leader).state().await.unwrap().applied_index.unwrap();
+        write_until_purged(cluster.client(leader), applied).await;
+        // A backup brings the snapshot up to date, so that no other one replaces it.
+        let saved = backup(&cluster, leader, &home.path().join(format!("{damage:?}"))).await;
+        assert!(saved.success, "{saved:?}");
+        damage.apply(&newest_snapshot(&cluster.nodes()[leader]));
+
+        cluster.node(follower).start();
+        cluster.wait_ready().await;
+        cluster.wait_converged().await;
+    }
+    assert!(cluster.nodes()[leader].log().contains(LOGGED));
+}
+
+#[tokio::test]
+async fn backup_of_idle_node_replaces_only_damaged_snapshot() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.wait_for_feature_level().await;
+    cluster.client(0).publish(&Key::new("a"), "x").await.acknowledged();
+    let home = tempfile::tempdir().unwrap();
+    let back_up_and_restore = async |name: &str| {
+        let file = home.path().join(format!("{name}.backup"));
+        let saved = backup(&cluster, 0, &file).await;
+        assert!(saved.success, "{name}: {saved:?}");
+        let restored = restore(&file, &home.path().join(name)).await;
+        assert!(restored.success, "{name}: {restored:?}");
+    };
+    let node = &cluster.nodes()[0];
+    back_up_and_restore("first").await;
+    let intact = newest_snapshot(node);
+    let inode = intact.metadata().unwrap().ino();
+    back_up_and_restore("second").await;
+    assert_eq!(intact.metadata().unwrap().ino(), inode, "an intact snapshot was replaced");
+    assert!(!node.log().contains(LOGGED));
+
+    for damage in SnapshotDamage::ALL {
+        damage.apply(&newest_snapshot(node));
+        back_up_and_restore(&format!("{damage:?}")).await;
+    }
+    assert!(node.log().contains(LOGGED));
+}

@@ -218,6 +218,8 @@ impl Reconciler {
                 // move.
                 let description = if stored.peer.is_empty() {
                     format!("set the address of {id:016x} to {reported}")
+                } else if stored.peer == reported.peer {
+                    format!("updated the client addresses of {id:016x}")
                 } else {
                     format!("{id:016x} moved from {stored} to {reported}")
                 };

@@ -80,9 +80,11 @@ async fn leader_follows_peers_that_swap_addresses_before_dns_does() {
     for at in [one, other] {
         cluster.nodes()[at].wait_responding().await;
     }
-    // Give the leader time to connect to the wrong nodes.
-    let has_no_quorum = async || !cluster.client(one).is_ready().await;
-    assert_holds("no quorum", Duration::from_secs(3), has_no_quorum).await;
+    // Give the leader time to connect to the wrong nodes. A moved node can win an election with the
+    // old leader's vote, but no leader reaches both moved nodes.
+    let is_one_unreachable =
+        async || !(cluster.client(one).is_ready().await && cluster.client(other).is_ready().await);
+    assert_holds("an unreachable node", Duration::from_secs(3), is_one_unreachable).await;
     dns.set(&format!("node{one}"), hosts[other][0].ip());
     dns.set(&format!("node{other}"), hosts[one][0].ip());
     for client in cluster.clients() {

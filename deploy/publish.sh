@@ -16,11 +16,13 @@
 #
 # A second run adds what is missing. It fails if the registry has other content for this version.
 set -euo pipefail
-cd "$(dirname "$0")/.."
 [ $# = 2 ] || [ $# = 3 ] || { echo 'usage: deploy/publish.sh TAG REPOSITORY [DIRECTORY]' >&2; exit 2; }
-version=${1#v}
+archives=${3:+$(realpath -m -- "$3")}
+cd "$(dirname "$0")/.."
+: "${archives:=${CARGO_TARGET_DIR:-target}/packages}"
+tag=$1
+version=${tag#v}
 repository=${2,,}
-archives=${3:-${CARGO_TARGET_DIR:-target}/packages}
 registry=${repository%%/*}
 image=$repository:$version
 chart=$repository/charts/quorate
@@ -53,7 +55,7 @@ package_chart() {
   local found values=$work/quorate/values.yaml
   cp -R deploy/kubernetes/chart "$work/quorate"
   found=$(sed -n 's/^version: //p' "$work/quorate/Chart.yaml")
-  [ "$found" = "$version" ] || fail "the tag is v$version, but the chart's version is $found"
+  [ "$found" = "$version" ] || fail "the tag is \"$tag\", but the chart's version is $found"
   # Replace the image's name and tag, and the comment above them.
   sed -i "/^image:/,/^  tag:/c image:\n  name: \"$repository\"\n  tag: \"$version\"" "$values"
   helm package "$work/quorate" --destination "$work" >/dev/null
@@ -62,7 +64,8 @@ package_chart() {
 # Keeps the credentials in a temporary file that both tools read.
 log_in() {
   export DOCKER_CONFIG=$work/docker HELM_REGISTRY_CONFIG=$work/docker/config.json
-  printf %s "${QUORATE_REGISTRY_PASSWORD:?must be set with QUORATE_REGISTRY_USER}" |
+  [ -n "${QUORATE_REGISTRY_PASSWORD:-}" ] || fail 'QUORATE_REGISTRY_USER is set, but QUORATE_REGISTRY_PASSWORD is not'
+  printf %s "$QUORATE_REGISTRY_PASSWORD" |
     crane auth login "$registry" --username "$QUORATE_REGISTRY_USER" --password-stdin >/dev/null
 }
 

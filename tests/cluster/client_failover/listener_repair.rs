@@ -1,4 +1,4 @@
-//! New connections of the Go and Java SDKs are notified of keys that they may have failed to register.
+//! New connections of some SDKs are notified of keys that they may have failed to register.
 
 use serde_json::{Value, json};
 
@@ -6,8 +6,12 @@ use crate::auth::fixture::{AuthCluster, config_path};
 use crate::harness::{Cluster, GrpcClient, Key, READY_TIMEOUT, payload, within};
 
 async fn connect(cluster: &Cluster, namespace: &str) -> GrpcClient {
+    connect_as(cluster, "Nacos-Go-Client:v2.3.5", namespace).await
+}
+
+async fn connect_as(cluster: &Cluster, version: &str, namespace: &str) -> GrpcClient {
     let mut client = GrpcClient::connect(cluster.nodes()[0].grpc()).await.unwrap();
-    let setup = json!({"clientVersion": "Nacos-Go-Client:v2.3.5", "tenant": namespace,
+    let setup = json!({"clientVersion": version, "tenant": namespace,
         "abilityTable": {}, "labels": {"module": "config", "taskId": "0"}});
     client.open_stream(payload("ConnectionSetupRequest", setup.to_string())).await.unwrap();
     assert_eq!(client.next().await.unwrap().unwrap().kind, "SetupAckRequest");
@@ -42,6 +46,22 @@ async fn repair_reports_each_change_once_without_acknowledgment() {
     }
     cluster.client(0).remove(&keys[7]).await.acknowledged();
     assert_eq!(next_push(&mut client).await["dataId"], "key-7");
+}
+
+#[tokio::test]
+async fn repair_covers_only_sdks_that_lose_listeners() {
+    let cluster = Cluster::start(1).await;
+    cluster.client(0).publish(&Key::new("changed"), "x").await.acknowledged();
+    // A round visits connections from the oldest, so it has passed this one when it reaches the others.
+    let mut other = connect_as(&cluster, "Nacos-Rust-Client:0.5.3", "").await;
+    for version in ["Nacos-Java-Client:v3.2.1", "Nacos-Python-Client:v3.2.0"] {
+        let mut client = connect_as(&cluster, version, "").await;
+        assert_eq!(next_push(&mut client).await["dataId"], "changed", "{version}");
+    }
+    // The reset request queues behind any hint.
+    let reset = "/nacos/v2/core/loader/reloadCurrent?count=0";
+    assert_eq!(cluster.client(0).get_path(reset).await.unwrap().status, 200);
+    assert_eq!(next_push(&mut other).await["module"], "internal");
 }
 
 #[tokio::test]

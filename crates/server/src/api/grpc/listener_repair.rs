@@ -1,4 +1,4 @@
-//! Repairs, as a best effort, the config listeners that the Go and Java SDKs lose at a reconnect.
+//! Repairs, as a best effort, the config listeners that some SDKs lose at a reconnect.
 //!
 //! These SDKs can omit keys on a new connection until their next full sync. A notification makes
 //! them listen to a key again if they hold it, and is ignored otherwise. New connections therefore
@@ -21,7 +21,7 @@ use crate::auth::Action;
 use crate::domain::config::history;
 use crate::platform::clock;
 
-const LOSES_LISTENERS: [&str; 2] = ["Nacos-Go-Client", "Nacos-Java-Client"];
+const LOSES_LISTENERS: [&str; 3] = ["Nacos-Go-Client", "Nacos-Java-Client", "Nacos-Python-Client"];
 /// The age of a connection that gets hints: after its first listen request, and until a full sync.
 const CONNECTION_AGE: Range<Duration> = Duration::from_secs(2)..Duration::from_mins(5);
 /// Maximum age of a change. It covers the changes that a client missed on its previous node.

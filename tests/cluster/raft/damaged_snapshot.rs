@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use super::snapshot_catch_up::write_until_purged;
-use crate::harness::{Cluster, Key, Node, Options};
+use crate::harness::{Cluster, Key, Node, Options, READY_TIMEOUT, wait_until};
 use crate::storage::backup::{backup, restore};
 use crate::storage::corruption::files_under;
 
@@ -33,9 +33,22 @@ impl SnapshotDamage {
     }
 }
 
+fn is_snapshot(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "snap")
+}
+
+fn snapshots(node: &Node) -> impl Iterator<Item = PathBuf> {
+    files_under(&node.data_dir().join("snapshot")).into_iter().filter(|path| is_snapshot(path))
+}
+
 fn newest_snapshot(node: &Node) -> PathBuf {
-    let files = files_under(&node.data_dir().join("snapshot")).into_iter();
-    files.filter(|path| path.extension().is_some_and(|it| it == "snap")).max().unwrap()
+    snapshots(node).max().unwrap()
+}
+
+fn has_open_snapshot(node: &Node) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", node.id())).unwrap();
+    let mut paths = descriptors.flatten().filter_map(|it| fs::read_link(it.path()).ok());
+    paths.any(|path| is_snapshot(&path))
 }
 
 #[tokio::test]
@@ -59,6 +72,28 @@ async fn follower_catches_up_when_snapshot_of_leader_is_damaged() {
         cluster.wait_converged().await;
     }
     assert!(cluster.nodes()[leader].log().contains(LOGGED));
+}
+
+/// The leader starts a transfer while the follower is down, and keeps the file open.
+#[tokio::test]
+async fn follower_catches_up_when_snapshot_is_damaged_during_transfer() {
+    let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
+    cluster.wait_for_feature_level().await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    for damage in [SnapshotDamage::Truncated, SnapshotDamage::Overwritten] {
+        cluster.node(follower).kill();
+        let applied = cluster.client(leader).state().await.unwrap().applied_index.unwrap();
+        write_until_purged(cluster.client(leader), applied).await;
+        let node = &cluster.nodes()[leader];
+        let has_started = async || has_open_snapshot(node).then_some(());
+        wait_until("the start of the transfer", READY_TIMEOUT, has_started).await;
+        snapshots(node).for_each(|path| damage.apply(&path));
+
+        cluster.node(follower).start();
+        cluster.wait_ready().await;
+        cluster.wait_converged().await;
+    }
 }
 
 #[tokio::test]

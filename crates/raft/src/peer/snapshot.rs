@@ -23,7 +23,7 @@ use self::sender::{PutFuture, SnapshotSender};
 use super::codec::{MalformedMessage, log_id_from_wire, log_id_to_wire, vote_to_wire};
 use super::{HANDSHAKE_REQUIRED, PeerConnection, generated};
 use crate::membership::format;
-use crate::snapshot::{RaftSnapshot, SnapshotFile};
+use crate::snapshot::RaftSnapshot;
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
 type TransferError = StreamingError<TypeConfig>;
@@ -102,7 +102,9 @@ pub(super) async fn send(
             index,
             header.size_bytes,
         );
-        let file = Arc::new(host.run_blocking(move || open(&snapshot.snapshot)).await??);
+        let path = snapshot.snapshot.path().to_owned();
+        // The open file stays intact until the transfer ends, even if the snapshot is discarded.
+        let file = Arc::new(host.run_blocking(move || slow_delete::open(&path)).await??);
         let mut sender = SnapshotSender::new(&host, Arc::clone(&file), header.clone(), &hold);
         match sender.run(|message| put_chunk(connection, message)).await {
             Err(status) if status.code() == Code::Unimplemented => {
@@ -135,18 +137,6 @@ pub(super) async fn send(
     })?;
     tracing::info!(node, index, "snapshot transfer completed");
     Ok(SnapshotResponse::new(vote))
-}
-
-/// Opens a snapshot for a transfer. The file stays intact until it is closed, even if the snapshot
-/// is discarded. Blocking.
-fn open(snapshot: &SnapshotFile) -> io::Result<File> {
-    let file = slow_delete::open(snapshot.path())?;
-    // The peer would wait for the missing end of a truncated file.
-    if file.metadata()?.len() != snapshot.size_bytes() {
-        let message = format!("the size of {} has changed", snapshot.path().display());
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-    }
-    Ok(file)
 }
 
 /// Sends one chunk to the peer's current address.

@@ -81,7 +81,7 @@ impl<'a> SnapshotSender<'a> {
     ///
     /// # Errors
     /// `Unimplemented` if the peer does not support chunked transfers. Any other status means that
-    /// the transfer stalled or the received file was corrupt.
+    /// the transfer stalled, or that the sent or the received file was damaged.
     pub(super) async fn run(
         &mut self,
         mut put: impl FnMut(generated::SnapshotPut) -> PutFuture,
@@ -153,10 +153,18 @@ impl<'a> SnapshotSender<'a> {
                 self.peer_prefix,
             ));
         }
-        let (file, peer_prefix, length) =
-            (Arc::clone(&self.file), self.peer_prefix, self.chunk_bytes);
+        let file = Arc::clone(&self.file);
+        let peer_prefix = self.peer_prefix;
+        let remaining = self.header.size_bytes.saturating_sub(peer_prefix.bytes);
+        let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(self.chunk_bytes);
         let read = self.host.run_blocking(move || read_range(&file, peer_prefix.bytes, length));
         let bytes = read.await??;
+        // The peer would wait for the missing end. A check before the transfer is not sufficient,
+        // because the file stays open while the peer is down.
+        if bytes.len() < length {
+            let message = "the snapshot file has been truncated";
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, message));
+        }
         let after = peer_prefix.extended_by(&bytes);
         Ok((generated::SnapshotPut { head: header, offset: Some(peer_prefix.bytes), bytes }, after))
     }

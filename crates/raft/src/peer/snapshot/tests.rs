@@ -223,6 +223,23 @@ async fn corrupt_file_is_discarded_without_install() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn transfer_fails_at_once_when_sent_file_is_truncated() {
+    let (_temp_dir, leader) = directory();
+    let snapshot = snapshot(&leader, 5);
+    let size = snapshot.snapshot.size_bytes();
+    let file = File::options().write(true).open(snapshot.snapshot.path()).unwrap();
+    let peer = Peer::new(Duration::ZERO);
+    let started = Instant::now();
+    // The peer retains its partial file, so later attempts also cover a resumed transfer.
+    for truncated in [size - 1, size / 2, 100, 0] {
+        file.set_len(truncated).unwrap();
+        let error = peer.get(&snapshot, |_| [false; 2]).await.unwrap_err();
+        assert!(error.message().contains("truncated"), "{truncated}: {error}");
+    }
+    assert_eq!(started.elapsed(), Duration::ZERO, "the sender retried");
+}
+
+#[tokio::test(start_paused = true)]
 async fn abandoned_partial_file_is_deleted() {
     let (_temp_dir, leader) = directory();
     let snapshot = snapshot(&leader, 5);

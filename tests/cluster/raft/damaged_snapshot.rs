@@ -33,22 +33,15 @@ impl SnapshotDamage {
     }
 }
 
-fn is_snapshot(path: &Path) -> bool {
-    path.extension().is_some_and(|it| it == "snap")
-}
-
-fn snapshots(node: &Node) -> impl Iterator<Item = PathBuf> {
-    files_under(&node.data_dir().join("snapshot")).into_iter().filter(|path| is_snapshot(path))
-}
-
 fn newest_snapshot(node: &Node) -> PathBuf {
-    snapshots(node).max().unwrap()
+    let files = files_under(&node.data_dir().join("snapshot")).into_iter();
+    files.filter(|path| path.extension().is_some_and(|it| it == "snap")).max().unwrap()
 }
 
-fn has_open_snapshot(node: &Node) -> bool {
+fn has_open(node: &Node, path: &Path) -> bool {
+    let path = path.canonicalize().unwrap();
     let descriptors = fs::read_dir(format!("/proc/{}/fd", node.id())).unwrap();
-    let mut paths = descriptors.flatten().filter_map(|it| fs::read_link(it.path()).ok());
-    paths.any(|path| is_snapshot(&path))
+    descriptors.flatten().any(|it| fs::read_link(it.path()).is_ok_and(|open| open == path))
 }
 
 #[tokio::test]
@@ -77,22 +70,32 @@ async fn follower_catches_up_when_snapshot_of_leader_is_damaged() {
 /// The leader starts a transfer while the follower is down, and keeps the file open.
 #[tokio::test]
 async fn follower_catches_up_when_snapshot_is_damaged_during_transfer() {
-    let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
+    // Only the backups take snapshots, so no later one replaces the damaged file.
+    let options = Options::default().with("--log-keep-bytes", "131072").stable_leader();
+    let mut cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
+    let home = tempfile::tempdir().unwrap();
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     for damage in [SnapshotDamage::Truncated, SnapshotDamage::Overwritten] {
         cluster.node(follower).kill();
-        let applied = cluster.client(leader).state().await.unwrap().applied_index.unwrap();
-        write_until_purged(cluster.client(leader), applied).await;
+        for number in 0..8 {
+            let content = format!("{damage:?} {number} {}", "f".repeat(64 * 1024));
+            cluster.client(leader).publish(&Key::new("filler"), &content).await.acknowledged();
+        }
+        let saved = backup(&cluster, leader, &home.path().join(format!("{damage:?}"))).await;
+        assert!(saved.success, "{saved:?}");
         let node = &cluster.nodes()[leader];
-        let has_started = async || has_open_snapshot(node).then_some(());
+        let snapshot = newest_snapshot(node);
+        let has_started = async || has_open(node, &snapshot).then_some(());
         wait_until("the start of the transfer", READY_TIMEOUT, has_started).await;
-        snapshots(node).for_each(|path| damage.apply(&path));
+        let failures = node.log().matches(LOGGED).count();
+        damage.apply(&snapshot);
 
         cluster.node(follower).start();
         cluster.wait_ready().await;
         cluster.wait_converged().await;
+        assert!(cluster.nodes()[leader].log().matches(LOGGED).count() > failures, "{damage:?}");
     }
 }
 

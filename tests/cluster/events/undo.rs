@@ -182,7 +182,7 @@ async fn redelivery_is_advised_while_http_client_is_between_polls() {
     poll("a: 2").await;
     assert_contains(&operator.as_dev("rollout revert 1", "").await, &[REDELIVER]);
 
-    // A client with the current content and no long poll has stopped listening.
+    // The client has fetched the restored content, and the node does not hold its next poll yet.
     poll("a: 1").await;
-    assert!(!operator.as_dev("rollout show 1", "").await.contains(REDELIVER));
+    assert_contains(&operator.as_dev("rollout show 1", "").await, &[REDELIVER]);
 }

@@ -148,22 +148,17 @@ impl ClientProcess {
         Some(ClientEnd { kind, time_ms })
     }
 
-    /// Returns whether it listens to a config. A change ends a long poll, so an HTTP client also
-    /// counts while its last poll is recent and has outdated content: it is fetching the change.
+    /// Returns whether it listens to a config. An HTTP client counts for `POLL_GAP_MS` after its last
+    /// long poll began, because the node holds no poll while the client fetches a change or polls again.
     pub(super) fn listens_to(&self, config: &ItemName, now_ms: u64) -> bool {
-        let is_outdated = |used: &ItemUse| match used.current_revision {
-            Some(current) => current != used.held.revision,
-            None => used.held.md5.is_some(),
-        };
-        let is_fetching = |channel: &ReportedChannel| {
-            let mut uses = channel.allowed().filter(|(item, ..)| *item == config);
+        let has_polled_recently = |channel: &ReportedChannel| {
             channel.kind == ChannelKind::HttpRequests
                 && now_ms < channel.last_ms + POLL_GAP_MS
-                && uses.any(|(_, used, _)| used.has_listened() && is_outdated(used))
+                && channel.allowed().any(|(item, used, _)| item == config && used.has_listened())
         };
         let clients = self.clients_of(config, false);
         clients.iter().any(|it| it.has_listened && it.end.is_none())
-            || self.end().is_none() && self.channels.iter().any(is_fetching)
+            || self.end().is_none() && self.channels.iter().any(has_polled_recently)
     }
 
     /// Returns a client for each connection or long poll that has used a config.

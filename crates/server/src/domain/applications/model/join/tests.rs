@@ -127,6 +127,21 @@ fn requests_of_java_1_form_one_process() {
     check(&[poll(ChannelKind::HttpRequests), instance().closed(9000)], "web ConnectionLost");
 }
 
+#[test]
+fn http_client_listens_for_a_minute_after_its_last_poll() {
+    let request = |relation| open(1, relation, "a.yml").over_http(ChannelKind::HttpRequests, "");
+    let listens = |channels: Vec<ReportedChannel>, name: &str, now_ms: u64| {
+        join(channels).iter().any(|it| it.listens_to(&item("n", name), now_ms))
+    };
+    assert!(listens(vec![request(Listens)], "a.yml", 59_999));
+    assert!(!listens(vec![request(Listens)], "a.yml", 60_000));
+    assert!(!listens(vec![request(Listens)], "b.yml", 1000));
+    assert!(!listens(vec![request(Reads)], "a.yml", 1000));
+
+    let lost = open(2, Registers, "web").over_http(ChannelKind::Heartbeats, "").closed(500);
+    assert!(!listens(vec![request(Listens), lost], "a.yml", 1000));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

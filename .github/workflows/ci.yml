@@ -46,7 +46,12 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # .ci/limit-memory cannot create a cgroup in the container, so the container has the limit.
-      options: --privileged --init ${{ startsWith(matrix.part, 'small-') && '--memory 4g --memory-swap 4g' || '' }}
+      # The kubelet needs cgroup controllers, which a container's own cgroup namespace does not delegate,
+      # and containerd cannot put overlayfs on the container's overlayfs. These two options are untested.
+      options: >-
+        --privileged --init
+        ${{ startsWith(matrix.part, 'small-') && '--memory 4g --memory-swap 4g' || '' }}
+        ${{ matrix.part == 'real-kubernetes' && '--cgroupns=host --volume /tmp' || '' }}
     steps:
       - uses: actions/checkout@v7
         with:

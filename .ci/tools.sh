@@ -56,7 +56,8 @@ need() {
       clippy) cargo clippy --version >/dev/null 2>&1 || rustup component add clippy ;;
       crane) conda_tool crane crane=0.21 ;;
       dig) debian_tool dig bind9-dnsutils ;;
-      go) conda_tool go ;;
+      # The package `go` enables cgo, and then needs the C compiler of conda-forge.
+      go) conda_tool go go-nocgo ;;
       ip) debian_tool ip iproute2 ;;
       java) debian_tool javac default-jdk-headless && debian_tool mvn maven ;;
       node) has node || { exclusively conda conda_install node nodejs=20 && PATH=$PATH:$tools/conda-node/bin; } ;;

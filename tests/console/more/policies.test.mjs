@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { getMcp, releaseMcp } from "../ai_registry.mjs";
-import { configUrl, confirm, navigateTo, reviewEdit } from "../config_pages.mjs";
+import { configUrl, confirm, navigateTo, reviewEdit, tab } from "../config_pages.mjs";
 import {
   assertAccessible,
   auditRecords,
@@ -266,6 +266,49 @@ test("the permission builder grants review, masked read and the integrations are
     await field(form, "Area").selectOption("integrations");
   });
   assert.deepEqual(integrators, ["cluster/integrations r"]);
+  await close();
+});
+
+/** Starts a beta release of `app.yaml`, protects the namespace, and opens the config as the administrator. */
+async function enterProtectedGrayRelease(namespaceId) {
+  await prepare(namespaceId);
+  const gray = { namespaceId, groupName: "DEFAULT_GROUP", dataId: "app.yaml", type: "yaml", content: "pool: 2\n" };
+  await server.request("POST", "/v3/console/cs/config", gray, { betaIps: "10.2.0.1" });
+  const policy = JSON.stringify({ rules: [{ approvals: 1 }] });
+  await server.publish("policy.json", policy, { namespaceId, groupName: "QUORATE", type: "json" });
+  return world.enter(appUrl(namespaceId));
+}
+
+/** Confirms a dialog as an emergency, and checks that the gray release has ended with the note and the reason. */
+async function endGrayReleaseInEmergency(page, namespace, title, action) {
+  const form = dialog(page, title);
+  await method(form, "Emergency").check();
+  await field(form, "Reason for the emergency").fill(`${namespace} is down`);
+  await field(form, "Note (optional)").fill("error rate rose");
+  await confirm(form, action);
+  const { releases } = JSON.parse(await server.request("GET", "/quorate/v1/gray", { namespace }));
+  assert.deepEqual(releases, []);
+  await tab(page, "History").click();
+  await page.getByRole("button", { name: /Gray release ended.*error rate rose/ }).waitFor();
+  await until("the audit record", async () =>
+    JSON.stringify(await auditRecords(server, "policy emergency")).includes(`${namespace} is down`),
+  );
+}
+
+test("an emergency stops a gray release that the policy protects", async () => {
+  const { page, close } = await enterProtectedGrayRelease("halted");
+  await button(page, "Stop gray release").click();
+  await endGrayReleaseInEmergency(page, "halted", "Stop gray release of app.yaml in halted?", "Stop gray release");
+  assert.match(await content("halted"), /pool: 1/);
+  await close();
+});
+
+test("an emergency promotion publishes a protected gray release and stops it", async () => {
+  const { page, close } = await enterProtectedGrayRelease("hurried");
+  await button(page, "Promote").click();
+  const title = "Promote gray release of app.yaml in hurried";
+  await endGrayReleaseInEmergency(page, "hurried", title, "Publish as emergency");
+  assert.equal(await content("hurried"), "pool: 2\n");
   await close();
 });
 

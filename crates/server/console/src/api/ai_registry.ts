@@ -2,6 +2,7 @@
 
 import { asObject, asText, type JsonObject, parseExact } from "../json.ts";
 import { request, requestData } from "./client.ts";
+import type { NacosRoute } from "./schema.ts";
 
 /** Identifies an MCP server or an agent. */
 export interface AiKey {
@@ -40,7 +41,7 @@ export interface ReadOptions {
 
 /** Fetches a document without changing its numbers. */
 export async function getDocument(
-  path: string,
+  path: NacosRoute,
   params: Record<string, string | undefined>,
   { signal, isConsistent = false }: ReadOptions,
 ): Promise<JsonObject> {
@@ -72,7 +73,7 @@ export function checkWritten(result: unknown): void {
 /** Sends a write to one of Nacos's routes. */
 export async function writeRegistry(
   method: "POST" | "PUT" | "DELETE",
-  path: string,
+  path: NacosRoute,
   params: Record<string, string | boolean | undefined>,
   policy: PolicyPath,
 ): Promise<void> {

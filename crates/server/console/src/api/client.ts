@@ -5,7 +5,7 @@ import { sessionCounts, startSession, waitForLogin, user } from "../session.ts";
 import { t } from "../i18n.ts";
 import { type ErrorCode, translateError } from "./error_codes.ts";
 import { deniedMessage } from "./forbidden.ts";
-import type { ResponseOf, Schemas } from "./schema.ts";
+import type { NacosRoute, ResponseOf, Route, Schemas } from "./schema.ts";
 
 type Value = string | number | boolean | undefined;
 
@@ -175,7 +175,7 @@ async function renewSession(logins: number, mayAdopt: boolean): Promise<void> {
  *
  * @throws {ApiError} if the request fails
  */
-export async function request(method: Method, route: string, options: Options = {}): Promise<Response> {
+export async function request<M extends Method>(method: M, route: Route<M>, options: Options = {}): Promise<Response> {
   const originalUser = user.peek();
   const { logouts } = sessionCounts();
   for (let attempt = 0; ; attempt++) {
@@ -197,7 +197,7 @@ export async function request(method: Method, route: string, options: Options = 
  *
  * @throws {ApiError} if the request fails
  */
-export async function requestJson<M extends Method, Path extends string>(
+export async function requestJson<M extends Method, Path extends Route<M>>(
   method: M,
   path: Path,
   options: Options = {},
@@ -210,7 +210,7 @@ export async function requestJson<M extends Method, Path extends string>(
  *
  * @throws {ApiError} if the request fails
  */
-export async function download(path: string, params: Options["params"] = {}): Promise<Blob> {
+export async function download(path: Route<"GET">, params: Options["params"] = {}): Promise<Blob> {
   return (await request("GET", path, { params })).blob();
 }
 
@@ -219,7 +219,7 @@ export async function download(path: string, params: Options["params"] = {}): Pr
  *
  * @throws {ApiError} if the request fails or `code` is not 0
  */
-export async function requestData<T>(method: Method, path: string, options: Options = {}): Promise<T> {
+export async function requestData<T>(method: Method, path: NacosRoute, options: Options = {}): Promise<T> {
   const body = (await requestJson(method, path, options)) as ResponseBody | undefined;
   if (body?.code !== 0) throw new ApiError(200, body?.code ?? 0, serverText(200, "", body));
   return body.data as T;

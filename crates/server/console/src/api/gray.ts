@@ -103,18 +103,6 @@ export async function publishGrayRelease({ key, version, target, replaced, note 
 
 /** Stops a gray release, so that its clients receive the current version. */
 export async function stopGrayRelease(release: GrayRelease, note: string, emergency?: string): Promise<void> {
-  if (emergency !== undefined) {
-    await requestJson("POST", `${LIST}/stop`, { json: { ...keyParams(release), name: release.name, emergency } });
-    return;
-  }
-  if ("labels" in release.target) {
-    await requestJson("DELETE", `${LIST}/release`, {
-      params: { ...keyParams(release), name: release.name, note: note || undefined },
-    });
-    return;
-  }
-  // Without a name, the route would delete the config.
-  if (release.name.trim() === "") throw new RangeError("empty gray release name");
-  const params = { ...nacosKeyParams(release), tag: release.name, note: note || undefined };
-  await requestData("DELETE", CONFIG, { params });
+  const params = { ...keyParams(release), name: release.name, note: note || undefined, emergency };
+  await requestJson("DELETE", `${LIST}/release`, { params });
 }

@@ -49,7 +49,8 @@ export interface Integrations {
 
 type Kind = keyof Integrations;
 
-const pathOf = (kind: Kind, name: string): string => `/quorate/v1/${kind}/${encodeURIComponent(name)}`;
+const pathOf = <K extends Kind>(kind: K, name: string): `/quorate/v1/${K}/${string}` =>
+  `/quorate/v1/${kind}/${encodeURIComponent(name)}`;
 
 export async function getIntegrations(signal?: AbortSignal): Promise<Integrations> {
   const [{ endpoints }, { webhooks }] = await Promise.all([
@@ -75,7 +76,7 @@ export async function deleteIntegration(kind: Kind, name: string): Promise<void>
   await requestJson("DELETE", pathOf(kind, name));
 }
 
-const act = (name: string, action: string, json: object = {}): Promise<unknown> =>
+const act = (name: string, action: "resume" | "rotate" | "skip" | "test", json: object = {}): Promise<unknown> =>
   requestJson("POST", `${pathOf("webhooks", name)}/${action}`, { json });
 
 /** Sends a test event. Returns why it was not delivered, or `undefined` if it was. */

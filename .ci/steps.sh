@@ -56,7 +56,7 @@ step clients 40m
 step_clients() { need ip curl openssl java && tests/run-tier clients; }
 
 step licenses 20m
-step_licenses() { need cargo-deny && cargo deny --locked check licenses bans sources; }
+step_licenses() { need cargo-deny && cargo deny --locked check licenses bans sources && deploy/notices/check.sh; }
 
 step alerts 5m
 step_alerts() { deploy/prometheus/check.sh; }

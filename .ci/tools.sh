@@ -38,8 +38,8 @@ conda_tool() {
   exclusively conda conda_install "$1" "${2:-$1}" && ln -sf "$tools/conda-$1/bin/$1" "$tools/bin/"
 }
 
-# cargo_tool NAME VERSION: builds the tool from crates.io.
-cargo_tool() { has "$1" || cargo install "$1" --version "$2" --debug --locked --root "$tools"; }
+# cargo_tool NAME VERSION [OPTION...]: builds the tool from crates.io.
+cargo_tool() { has "$1" || cargo install "$1" --version "$2" --debug --locked --root "$tools" "${@:3}"; }
 
 # need TOOL...
 need() {
@@ -51,6 +51,7 @@ need() {
         debian_tool qemu-aarch64 qemu-user && debian_tool aarch64-linux-gnu-objcopy binutils-aarch64-linux-gnu &&
           { [ -e /usr/aarch64-linux-gnu/lib/libc.so.6 ] || exclusively apt apt_install libc6-arm64-cross; }
         ;;
+      cargo-about) cargo_tool cargo-about 0.9.3 --features cli ;;
       cargo-deny) conda_tool cargo-deny || cargo_tool cargo-deny 0.20.2 ;;
       cargo-fuzz) cargo_tool cargo-fuzz 0.13.2 ;;
       clippy) cargo clippy --version >/dev/null 2>&1 || rustup component add clippy ;;

@@ -19,7 +19,7 @@ RUN CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-default} QUORATE_PROFILE=${QUORATE_PROF
 # On a host, deploy/build-image.sh builds only this stage, with image/ and data/ as the context.
 FROM scratch
 
-# The binary, its libraries and the name resolution settings. The image has no shell.
+# The binary, its libraries, their licenses and the name resolution settings. The image has no shell.
 COPY --from=build image/ /
 # A new named volume inherits its owner from this directory.
 COPY --from=build --chown=65532:65532 data/ /data/

@@ -37,6 +37,11 @@ mkdir -p "$stage/image/etc" "$stage/data"
 chmod 755 "$stage/image/quorate"
 # Resolve names with /etc/hosts and then DNS. The container engine mounts hosts and resolv.conf.
 echo 'hosts: files dns' >"$stage/image/etc/nsswitch.conf"
+deploy/notices/install.sh "$stage/image/licenses"
+library_notices=$stage/image/licenses/IMAGE-LIBRARIES.txt
+cat deploy/notices/image-libraries.txt >"$library_notices"
+# Name the origin of the libraries, so that a recipient of the image can find their source.
+[ ! -e /etc/os-release ] || (. /etc/os-release && echo "Built on ${PRETTY_NAME:-Linux}") >>"$library_notices"
 # Copy the loader and the shared libraries. Before 2.34, glibc also loads two libraries to resolve names.
 list_libraries=(ldd)
 [ -z "$sysroot" ] || list_libraries=("${emulator[@]}" -E LD_TRACE_LOADED_OBJECTS=1)
@@ -45,6 +50,7 @@ libraries=$("${list_libraries[@]}" "$binary") || true # A static binary has none
 for path in $(grep -o '/[^ ]*' <<<"$libraries"); do
   install -D "$sysroot$path" "$stage/image$path"
   [[ $path == */libc.so.6 ]] || continue
+  grep -ao 'GNU C Library ([[:print:]]*' "$sysroot$path" >>"$library_notices" || true
   for resolver in "${path%/*}"/libnss_{files,dns}.so.2; do
     [ ! -e "$sysroot$resolver" ] || install -D "$sysroot$resolver" "$stage/image$resolver"
   done

@@ -26,9 +26,11 @@ mkdir -p "$work/$name"
 "${binutils}objcopy" --strip-all --add-gnu-debuglink="$work/quorate.debug" "$binary" "$work/$name/quorate"
 chmod 755 "$work/$name/quorate"
 chmod 644 "$work/quorate.debug"
-cp deploy/quorate.toml LICENSE README.md CHANGELOG.md "$work/$name/"
+cp deploy/quorate.toml README.md CHANGELOG.md "$work/$name/"
+deploy/notices/install.sh "$work/$name"
 tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name.tar.gz" "$name"
-tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name-debug.tar.gz" quorate.debug
+tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name-debug.tar.gz" quorate.debug \
+  -C "$name" LICENSE THIRD-PARTY-NOTICES.txt
 printf '%s\n' "$out/$name.tar.gz" "$out/$name-debug.tar.gz"
 
 command -v dpkg-deb >/dev/null || { echo 'build-packages: dpkg-deb is not installed; skipping the .deb' >&2; exit 0; }
@@ -38,7 +40,8 @@ install -D -m 644 deploy/packages/quorate.service "$deb/usr/lib/systemd/system/q
 mkdir -p "$deb/etc/quorate" "$deb/usr/share/bash-completion/completions" "$deb/DEBIAN"
 sed 's|^#data_dir = .*|data_dir = "/var/lib/quorate"|' deploy/quorate.toml >"$deb/etc/quorate/quorate.toml"
 "${emulator[@]}" "$binary" completion bash >"$deb/usr/share/bash-completion/completions/quorate"
-install -D -m 644 LICENSE "$deb/usr/share/doc/quorate/copyright"
+deploy/notices/install.sh "$deb/usr/share/doc/quorate"
+mv "$deb"/usr/share/doc/quorate/{LICENSE,copyright}
 install -m 755 deploy/packages/{postinst,prerm,postrm} "$deb/DEBIAN/"
 echo /etc/quorate/quorate.toml >"$deb/DEBIAN/conffiles"
 glibc=$("${binutils}objdump" -p "$binary" | sed -n 's/.* GLIBC_\([0-9.]*\)$/\1/p' | sort -V | tail -n 1)

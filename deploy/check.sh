@@ -242,6 +242,8 @@ step "$(tail -n 1 "$scratch/last")"
 
 secrets=$(cat cluster-secret first-password)
 docker cp "$(container 1):/quorate" "$scratch/quorate" >/dev/null || fail 'cannot copy the binary'
+docker cp "$(container 1):/licenses" "$scratch/licenses" >/dev/null &&
+  ls "$scratch"/licenses/{LICENSE,THIRD-PARTY-NOTICES.txt,IMAGE-LIBRARIES.txt} >/dev/null || fail 'the image lacks its licenses'
 "${compose[@]}" down >/dev/null 2>&1 || fail 'cannot remove the containers'
 QUORATE_BINARY=$scratch/quorate ./build-image.sh || fail 'build-image.sh cannot build the image'
 up

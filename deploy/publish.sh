@@ -54,6 +54,7 @@ unpack_images() {
 package_chart() {
   local found values=$work/quorate/values.yaml
   cp -R deploy/kubernetes/chart "$work/quorate"
+  cp LICENSE "$work/quorate"
   found=$(sed -n 's/^version: //p' "$work/quorate/Chart.yaml")
   [ "$found" = "$version" ] || fail "the tag is \"$tag\", but the chart's version is $found"
   # Replace the image's name and tag, and the comment above them.

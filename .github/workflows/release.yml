@@ -50,7 +50,9 @@ jobs:
           cargo +1.95 build --profile dist --locked
           .ci/smoke target/dist/quorate
           mkdir dist
-          tar -czf "dist/quorate-${GITHUB_REF_NAME#v}-macos-aarch64.tar.gz" LICENSE -C target/dist quorate
+          deploy/notices/install.sh target/dist
+          tar -czf "dist/quorate-${GITHUB_REF_NAME#v}-macos-aarch64.tar.gz" \
+            -C target/dist quorate LICENSE THIRD-PARTY-NOTICES.txt
       - uses: actions/upload-artifact@v7
         with:
           name: macos

@@ -16,10 +16,19 @@ fail() {
   exit 1
 }
 
+# has_licenses DIRECTORY [NAME]: checks the notices, and Quorate's license in the file NAME.
+has_licenses() {
+  cmp LICENSE "$1/${2:-LICENSE}" && cmp "$work/licenses/THIRD-PARTY-NOTICES.txt" "$1/THIRD-PARTY-NOTICES.txt"
+}
+deploy/notices/install.sh "$work/licenses"
+
 # Use Ubuntu's default compressor on every host, because releases are built there.
 DPKG_DEB_COMPRESSOR_TYPE=zstd deploy/build-packages.sh "$work/out" >/dev/null
-mkdir "$work/tar"
+mkdir "$work/tar" "$work/debug"
 tar -C "$work/tar" --strip-components 1 -xzf "$(ls "$work"/out/*64.tar.gz)"
+tar -C "$work/debug" -xzf "$work"/out/*-debug.tar.gz
+has_licenses "$work/tar" || fail 'the tarball lacks its licenses'
+has_licenses "$work/debug" || fail 'the tarball with debug symbols lacks its licenses'
 select_architecture "$work/tar/quorate"
 "${emulator[@]}" "$work/tar/quorate" --version || fail 'the binary of the tarball does not run'
 names=$(readelf -p .gnu_debuglink "$work/tar/quorate")
@@ -43,6 +52,7 @@ members=$(ar t "$work"/out/quorate_*.deb | xargs)
 [ "$members" = 'debian-binary control.tar.xz data.tar.xz' ] || fail "the .deb contains $members, but Debian 10 needs xz"
 root=$work/root
 dpkg-deb -x "$work"/out/quorate_*.deb "$root"
+has_licenses "$root/usr/share/doc/quorate" copyright || fail 'the .deb lacks its licenses'
 dpkg-deb -e "$work"/out/quorate_*.deb "$work/control"
 for script in postinst prerm postrm; do sh -n "$work/control/$script"; done
 if command -v systemd-analyze >/dev/null; then

@@ -64,6 +64,9 @@ step_alerts() { deploy/prometheus/check.sh; }
 step smoke 20m binary
 step_smoke() { need_binary && .ci/smoke "$QUORATE_BINARY"; }
 
+step docker-context 20m binary
+step_docker_context() { need_binary && .ci/docker-context "$QUORATE_BINARY"; }
+
 # Each run replaces the console's node_modules, so only one can run at a time.
 # shellcheck disable=SC2120 # .ci/full passes an argument
 console_tests() { need node && need_binary && exclusively console tests/console/run "$@"; }

@@ -30,6 +30,7 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
     ("domain/discovery/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
     ("domain/config/listeners.rs", 1, "a peer query about a key that is already authorized"),
     ("domain/discovery/services.rs", 1, "only the services that are visible to the caller"),
+    ("testing.rs", 1, "the simulation, whose nodes have no access control"),
     ("domain/config/request.rs", 1, "each item of the list is already authorized"),
 ];
 

@@ -7,6 +7,7 @@
 
 mod condvar;
 mod os;
+mod port_probe;
 mod runtime;
 
 use std::fmt;
@@ -20,6 +21,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future;
 use quorate_core::file_io::retry_on_fd_exhaustion;
 use tokio::task::AbortHandle;
 use tokio_util::task::TaskTracker;
@@ -27,6 +29,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
 pub(crate) use condvar::HostCondvar;
+pub use port_probe::PortState;
 pub use runtime::{HostRng, Runtime};
 
 /// A replacement for the operating system under one node.
@@ -50,6 +53,8 @@ pub trait Simulation: fmt::Debug + Send + Sync {
         address: &str,
         request: http::Request<Body>,
     ) -> BoxFuture<http::Response<Body>, StdError>;
+    /// Returns what a new connection to a node's address finds, after the time that this takes.
+    fn probe(&self, address: &str) -> future::BoxFuture<'static, PortState>;
     /// Writes all of `bytes` at `offset`; not durable before [`Simulation::sync`].
     ///
     /// # Errors
@@ -161,6 +166,14 @@ impl Host {
         match &self.0 {
             None => tokio::task::spawn_blocking(work).await.map_err(io::Error::other),
             Some(_) => Ok(work()),
+        }
+    }
+
+    /// Returns what a new connection to `HOST:PORT` finds.
+    pub(crate) async fn probe(&self, address: &str) -> PortState {
+        match &self.0 {
+            None => port_probe::probe(address).await,
+            Some(simulation) => simulation.probe(address).await,
         }
     }
 

@@ -11,7 +11,7 @@ mod client_connections;
 pub(crate) mod dns;
 pub(crate) mod grpc;
 pub(crate) mod http;
-mod http_failover;
+pub(crate) mod http_failover;
 pub mod native_types;
 pub mod params;
 mod rate_limit;

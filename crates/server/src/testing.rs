@@ -1,6 +1,33 @@
 //! The internals that this repository's tests, benchmarks and fuzz targets call. They can change in
 //! any release.
 
+/// The server's decisions about ephemeral instances and their clients, for the simulation.
+pub mod discovery {
+    use quorate_core::naming::{ClientId, Instance, ServiceKey};
+    use quorate_raft::node::Node;
+
+    pub use crate::api::grpc::disconnect::ClosedConnection;
+    pub use crate::api::grpc::failover::{GrpcFailover, TrackedConnection};
+    pub use crate::api::http_failover::HttpFailover;
+    use crate::auth::{Allowed, Write};
+    use crate::domain::discovery::instances;
+
+    /// Returns a key of the simulation, whose nodes have no access control.
+    fn allowed(service: &ServiceKey) -> Allowed<Write, ServiceKey> {
+        Allowed::unchecked(service.clone())
+    }
+
+    /// Registers an instance, and returns whether the node accepted it.
+    pub fn register(node: &Node, service: &ServiceKey, client: &ClientId, it: Instance) -> bool {
+        instances::register(node, &allowed(service), client, Box::new([it])).is_ok()
+    }
+
+    /// Records a heartbeat that does not describe its instance, and returns whether it is known.
+    pub fn beat(node: &Node, service: &ServiceKey, ip: &str, port: u16) -> bool {
+        instances::beat(node, &allowed(service), ip, port, None, 0).is_ok_and(|it| it.is_known)
+    }
+}
+
 /// One entry point for each of the server's targets in `tests/fuzz`.
 pub mod fuzz {
     pub use crate::api::grpc::http2::fuzz as http2;

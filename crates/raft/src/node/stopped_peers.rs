@@ -5,7 +5,6 @@
 //! time out.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +13,11 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::ephemeral::sync::InstanceSync;
+use crate::host::PortState;
 use crate::peer::pool::{ClusterMember, PeerPool};
-use crate::resolver::PEERS;
 use crate::types::NodeId;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The peers that are known to have stopped.
 pub(super) struct StoppedPeers {
@@ -55,16 +53,10 @@ impl StoppedPeers {
 
     /// Returns the peer's ID if it has stopped.
     async fn probe(&self, ClusterMember { id, member, .. }: ClusterMember) -> Option<NodeId> {
-        // A simulation has no sockets to probe.
-        let is_stopped = !self.peers.local.credentials.host.is_simulated()
-            && !self.instances.has_timed_out(id)
-            && is_refused(&member.http).await
-            && is_refused(&self.peers.address_of(id, &member.peer)).await;
+        let host = &self.peers.local.credentials.host;
+        let is_stopped = !self.instances.has_timed_out(id)
+            && host.probe(&member.http).await == PortState::Refused
+            && host.probe(&self.peers.address_of(id, &member.peer)).await == PortState::Refused;
         is_stopped.then_some(id)
     }
-}
-
-async fn is_refused(address: &str) -> bool {
-    let connected = PEERS.connect(address, CONNECT_TIMEOUT).await;
-    connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }

@@ -15,8 +15,9 @@ mod config;
 mod connection;
 mod connection_index;
 mod connection_services;
+pub(crate) mod disconnect;
 mod driver;
-mod failover;
+pub(crate) mod failover;
 mod fuzzy_watch;
 mod handler_context;
 pub(crate) mod http2;
@@ -365,7 +366,7 @@ async fn run_maintenance(server: Server) {
         }
         let all: Vec<_> = server.connections.lock().values().cloned().collect();
         let now = Instant::now();
-        server.fail_over_clients(now);
+        server.fail_over_clients();
         let (mut watches, mut pending) = (0, 0);
         for connection in &all {
             watches += connection.watches();

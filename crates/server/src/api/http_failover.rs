@@ -55,7 +55,7 @@ pub(crate) enum ClientSearch {
 
 /// The recent requests of HTTP clients to a stale node. Empty on a healthy node.
 #[derive(Debug, Default)]
-pub(crate) struct HttpFailover {
+pub struct HttpFailover {
     hasher: RandomState,
     clients: Mutex<HashMap<u64, ReturnCount>>,
 }
@@ -97,10 +97,14 @@ impl HttpFailover {
         self.clients.lock().entry(client).and_modify(|returns| returns.last = Instant::now());
     }
 
-    /// Returns whether a stale node acknowledges a heartbeat that it has recorded.
-    pub(crate) fn admit_heartbeat(&self, service: &ServiceKey, client: &ClientId) -> bool {
-        self.count_return(self.client_id((service, client)), HEARTBEAT_RETURN)
-            == ClientSearch::Stranded
+    /// Returns whether the node acknowledges a heartbeat that it has recorded. Otherwise the client
+    /// gets a 503, and repeats the heartbeat on another node.
+    pub fn admit_heartbeat(&self, node: &Node, service: &ServiceKey, ip: &str, port: u16) -> bool {
+        if node.staleness().is_none() {
+            return true;
+        }
+        let client = self.client_id((service, &ClientId::for_address(ip, port)));
+        self.count_return(client, HEARTBEAT_RETURN) == ClientSearch::Stranded
     }
 
     /// Renews this node's healthy HTTP instances, whose heartbeats may be going to the majority.
@@ -123,7 +127,7 @@ impl HttpFailover {
     }
 
     /// Sends the clients away when the node becomes stale, and again at each recheck.
-    pub(crate) async fn run(self: Arc<Self>, node: Node) {
+    pub async fn run(self: Arc<Self>, node: Node) {
         let (mut before, mut next_renewal) = (None, Instant::now());
         let mut next_recheck = next_renewal;
         loop {

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Server;
 use super::connection::{Connection, Setup};
+use super::disconnect::REPLACEMENT_AGE;
 use super::payload::Payload;
 use super::status::{GrpcCode, Status};
 use crate::api::http_failover::STALE;
@@ -39,9 +40,6 @@ const MAX_DOUBLINGS: u32 = 3;
 const ABSENCE_TOLERANCE: Duration = Duration::from_millis(1500);
 /// Number of returns after which a client is stranded however long its absences were.
 const MAX_RETURNS: u32 = 4;
-/// Maximum age of a connection that replaces one that its client has closed. The Python SDK does
-/// this after a slow reconnect, because its health check has started a second one.
-const REPLACEMENT_AGE: Duration = Duration::from_secs(3);
 /// Time for which closed connections and rejected addresses are remembered. It covers a connect
 /// timeout on each of the other nodes.
 const RETENTION: Duration = Duration::from_secs(45);
@@ -50,13 +48,13 @@ const MAX_ADDRESSES: usize = 100_000;
 
 /// The attributes of an open connection.
 #[derive(Debug, Clone, Copy)]
-struct TrackedConnection {
-    number: u64,
+pub struct TrackedConnection {
+    pub number: u64,
     /// A hash of the address that the client reports, which NAT and load balancers do not change.
-    address: u64,
+    pub address: u64,
     /// A hash of that address, the SDK version, the namespace and the labels.
-    fingerprint: u64,
-    opened_at: Instant,
+    pub fingerprint: u64,
+    pub opened_at: Instant,
 }
 
 /// The history of a client's returns to this node.
@@ -101,7 +99,7 @@ impl RejectionPeriod {
 
 /// The clients of this node since it became stale. Empty on a healthy node.
 #[derive(Debug, Default)]
-pub(super) struct GrpcFailover {
+pub struct GrpcFailover {
     staleness: Option<Staleness>,
     /// The fingerprints and histories of the open connections, by connection number.
     open: HashMap<u64, (u64, ReturnHistory)>,
@@ -112,8 +110,17 @@ pub(super) struct GrpcFailover {
 }
 
 impl GrpcFailover {
-    /// Returns whether a new connection from `address` is accepted.
-    fn admit(&mut self, address: u64, now: Instant) -> bool {
+    /// Returns the numbers of the connections that must close now. Call it once per second.
+    pub fn check(&mut self, staleness: Option<Staleness>, open: &[TrackedConnection]) -> Vec<u64> {
+        let Some(staleness) = staleness else {
+            *self = Self::default();
+            return Vec::new();
+        };
+        self.select(staleness, open, Instant::now())
+    }
+
+    /// Returns whether a stale node accepts a new connection from `address`.
+    pub fn admit(&mut self, address: u64, now: Instant) -> bool {
         let is_behind = self.staleness == Some(Staleness::Behind);
         if is_behind && self.rejections.len() < MAX_ADDRESSES {
             self.rejections.entry(address).or_insert_with(|| RejectionPeriod::new(now));
@@ -239,17 +246,15 @@ impl Server {
         Ok(())
     }
 
-    /// Returns whether a Python SDK closed this connection because it has just opened another one,
-    /// on which it has not registered yet. See [`REPLACEMENT_AGE`].
-    pub(super) fn is_replaced(&self, closed: &Connection) -> bool {
-        let Some(setup) = closed.setup().filter(|_| closed.is_client(&["Nacos-Python-Client"]))
-        else {
-            return false;
-        };
+    /// Returns whether the client of a closed connection has opened another one within `max_age`,
+    /// on which it has neither registered nor subscribed yet.
+    pub(super) fn has_successor(&self, closed: &Connection, max_age: Duration) -> bool {
+        let Some(setup) = closed.setup() else { return false };
         let connections = self.connections.lock();
-        let recent = connections.values().rev().take_while(|it| {
-            it.opened_at > closed.opened_at && it.opened_at.elapsed() < REPLACEMENT_AGE
-        });
+        let recent = connections
+            .values()
+            .rev()
+            .take_while(|it| it.opened_at > closed.opened_at && it.opened_at.elapsed() < max_age);
         let recent: Vec<_> =
             recent.filter(|it| it.peer.ip() == closed.peer.ip()).cloned().collect();
         drop(connections);
@@ -261,15 +266,12 @@ impl Server {
     }
 
     /// Closes the connections that should leave, if this node is stale.
-    pub(super) fn fail_over_clients(&self, now: Instant) {
-        let Some(staleness) = self.app.node.staleness() else {
-            *self.failover.lock() = GrpcFailover::default();
-            return;
-        };
-        let connections = self.connections.lock().clone();
+    pub(super) fn fail_over_clients(&self) {
+        let staleness = self.app.node.staleness();
+        let connections = staleness.map(|_| self.connections.lock().clone()).unwrap_or_default();
         let open: Vec<_> =
             connections.iter().filter_map(|(number, it)| describe(*number, it)).collect();
-        let selected = self.failover.lock().select(staleness, &open, now);
+        let selected = self.failover.lock().check(staleness, &open);
         for connection in selected.iter().filter_map(|number| connections.get(number)) {
             self.mark_moving(connection);
             connection.close();

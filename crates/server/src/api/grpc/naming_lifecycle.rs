@@ -10,13 +10,11 @@ use tokio::time::Instant;
 use super::Server;
 use super::connection::{CloseReason, Connection, RevokedResource};
 use super::connection_services::ConnectionServices;
+use super::disconnect::ClosedConnection;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::discovery::instances;
 use crate::domain::discovery::subscribe::ServiceListener;
 
-/// The Go and Java SDKs reconnect twice if both their stream and their health check fail. They close
-/// the first new connection within this time, which allows for one connect timeout.
-const SECOND_RECONNECT_AGE: Duration = Duration::from_secs(4);
 /// Delay before a new subscriber gets the instance list as a push, in addition to the response.
 const FIRST_PUSH_DELAY: Duration = Duration::from_millis(200);
 
@@ -72,24 +70,24 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
     let (node, client) = (&server.app.node, &connection.client);
     let reason = connection.close_reason();
-    // A client also leaves by itself if this node rejects its requests.
-    let is_moving = connection.moving_since().is_some()
-        || !node.may_serve()
-        || !services.published.is_empty() && server.is_replaced(connection);
-    let is_brief = connection.opened_at.elapsed() < SECOND_RECONNECT_AGE;
-    let how = match reason {
-        _ if is_moving => Disconnect::Moved,
+    let closed = ClosedConnection {
+        sdk: connection.setup().map_or("", |setup| &setup.version),
+        age: connection.opened_at.elapsed(),
+        is_sent_away: connection.moving_since().is_some(),
         // An idle naming client may have logged in with a new credential without sending it yet.
-        Some(CloseReason::Reauthentication | CloseReason::CredentialExpired) => {
-            Disconnect::Reauthentication
-        }
-        _ if is_brief && connection.is_client(&["Nacos-Go-Client"]) => Disconnect::GoReconnect,
-        _ if is_brief && connection.is_client(&["Nacos-Java-Client"]) => Disconnect::JavaReconnect,
-        _ => Disconnect::Closed,
+        must_authenticate: matches!(
+            reason,
+            Some(CloseReason::Reauthentication | CloseReason::CredentialExpired)
+        ),
     };
+    let how = closed.classify(node, |max_age| {
+        !services.published.is_empty() && server.has_successor(connection, max_age)
+    });
     let cause = match reason {
         None | Some(CloseReason::Moved { .. }) => ChangeCause::ConnectionClosed,
-        Some(CloseReason::Reauthentication) if is_moving => ChangeCause::ConnectionClosed,
+        Some(CloseReason::Reauthentication) if how == Disconnect::Moved => {
+            ChangeCause::ConnectionClosed
+        }
         Some(_) => ChangeCause::PermissionRevoked,
     };
     // If this node is shutting down, leave the instances registered. The other nodes remove them.

@@ -210,10 +210,7 @@ fn record_beat(
 ) -> Result<BeatOutcome, ApiError> {
     let app = &request.app;
     let outcome = instances::beat(&app.node, key, ip, port, fallback, default_interval_ms)?;
-    if outcome.is_known
-        && app.node.staleness().is_some()
-        && !app.http_failover.admit_heartbeat(key, &ClientId::for_address(ip, port))
-    {
+    if outcome.is_known && !app.http_failover.admit_heartbeat(&app.node, key, ip, port) {
         return Err(ApiError::from(Box::new(unavailable(STALE))));
     }
     Ok(outcome)

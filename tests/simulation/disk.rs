@@ -68,6 +68,8 @@ pub(crate) struct DiskFaults {
     pub(crate) sync_fails: bool,
     /// Minimum and maximum duration of a sync, in milliseconds.
     pub(crate) sync_millis: Option<(u64, u64)>,
+    /// The time before which no sync returns.
+    pub(crate) stalled_until: Option<tokio::time::Instant>,
 }
 
 impl Disk {

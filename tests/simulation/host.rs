@@ -10,8 +10,9 @@ use std::sync::{Arc, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
+use futures_util::future;
 use parking_lot::Mutex;
-use quorate_raft::host::Simulation;
+use quorate_raft::host::{PortState, Simulation};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tonic::body::Body;
@@ -176,13 +177,22 @@ impl Simulation for SimulatedHost {
         }
     }
 
+    fn probe(&self, address: &str) -> future::BoxFuture<'static, PortState> {
+        match self.world.upgrade() {
+            Some(world) => Box::pin(network::probe::run(world, self.index, address.to_owned())),
+            None => Box::pin(async { PortState::Unreachable }),
+        }
+    }
+
     fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.disk.lock().write_at(file, bytes, offset)
     }
 
     fn sync_delay(&self) -> Duration {
-        let (min, max) = self.disk.lock().faults.sync_millis.unwrap_or(self.machine.sync_millis);
-        self.random.lock().millis(min..max)
+        let faults = self.disk.lock().faults;
+        let (min, max) = faults.sync_millis.unwrap_or(self.machine.sync_millis);
+        let stall = faults.stalled_until.map_or(Duration::ZERO, |until| until - Instant::now());
+        stall + self.random.lock().millis(min..max)
     }
 
     fn sync(&self, file: &File) -> io::Result<()> {

@@ -16,6 +16,8 @@ use crate::random::Random;
 use crate::trace::trace;
 use crate::world::World;
 
+/// The IP address of every instance.
+pub(crate) const IP: &str = "10.0.0.1";
 /// Heartbeat interval of an instance.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for a call to a node, which may be paused.
@@ -57,9 +59,9 @@ pub(crate) fn service(name: &str) -> ServiceKey {
     ServiceKey::new("public", "g", name).expect("a service")
 }
 
-fn instance(port: u16) -> Instance {
+pub(crate) fn instance(port: u16) -> Instance {
     Instance {
-        ip: "10.0.0.1".into(),
+        ip: IP.into(),
         port,
         cluster: None,
         weight: 1.0,
@@ -96,7 +98,7 @@ pub(crate) async fn run_heartbeat_instance(world: Arc<World>, port: u16) {
             continue;
         }
         let heartbeat = run_on_node(&world, node_index, move |node| {
-            let (service, client) = (service("lasting"), ClientId::for_address("10.0.0.1", port));
+            let (service, client) = (service("lasting"), ClientId::for_address(IP, port));
             let now = Instant::now();
             if node.naming().heartbeat(&service, &client, now) == HeartbeatResult::Unknown {
                 node.naming().register(&service, &client, [instance(port)].into(), now);
@@ -195,7 +197,7 @@ async fn set_churn_registered(
     let service = service.clone();
     let done = run_on_node(world, node_index, move |node| {
         for port in 0..CHURN_INSTANCES_PER_SERVICE {
-            let (client, now) = (ClientId::for_address("10.0.0.1", port), Instant::now());
+            let (client, now) = (ClientId::for_address(IP, port), Instant::now());
             let registry = node.naming();
             if is_registered {
                 registry.register(&service, &client, [instance(port)].into(), now);

@@ -7,6 +7,7 @@
 #![cfg(test)]
 
 mod client;
+mod discovery;
 mod disk;
 mod encryption;
 mod environment;
@@ -29,6 +30,7 @@ mod stream;
 mod trace;
 mod world;
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -113,6 +115,13 @@ fn check(seeds: std::ops::Range<u64>, is_single_seed: bool) {
         sum(|it| it.compared),
         sum(|it| it.hash.1),
     );
+    let mut exceptions = BTreeMap::<&str, usize>::new();
+    for (name, count) in reports.iter().flat_map(|report| &report.exceptions) {
+        *exceptions.entry(name).or_default() += count;
+    }
+    if !exceptions.is_empty() {
+        println!("running instances lost under documented exceptions: {exceptions:?}");
+    }
     let failed: Vec<_> = reports.iter().filter(|report| report.failure.is_some()).collect();
     for report in &failed {
         println!(
@@ -194,7 +203,7 @@ fn rollouts_stay_consistent_for_extended_seeds() {
 #[test]
 #[ignore = "seeds: runs several seeds"]
 fn simulation_is_deterministic_for_same_seed() {
-    for seed in [3, 7, 11, 19] {
+    for seed in [3, 7, 11, 19, discovery::scenario::FIRST_RANDOM_SEED] {
         let (one, other) = (run::run(seed), run::run(seed));
         assert!(one.hash.1 > 500, "seed {seed} produced only {} trace lines", one.hash.1);
         assert_eq!(one.hash, other.hash, "seed {seed} is not deterministic");

@@ -171,7 +171,7 @@ async fn block(world: &Arc<World>, cut: impl Fn(usize, usize) -> bool, duration:
     set_blocks(world, &cut, -1);
 }
 
-fn set_blocks(world: &Arc<World>, cut: impl Fn(usize, usize) -> bool, by: i32) {
+pub(crate) fn set_blocks(world: &Arc<World>, cut: impl Fn(usize, usize) -> bool, by: i32) {
     world.network.change(
         |index| world.simulated_host(index).is_paused(),
         |from, to, link| {

@@ -5,6 +5,8 @@
 //! loss causes delay, and a link that stays down for the keep-alive timeout aborts its calls. Only
 //! unary calls (see `DUPLICABLE_METHODS`) and forwarded proposals can be duplicated.
 
+pub(crate) mod probe;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +22,7 @@ use tonic::codegen::{StdError, http};
 
 use crate::random::Random;
 use crate::stream::{BufferedBody, Incoming, Part};
-use crate::trace::{digest, trace};
+use crate::trace::{digest, trace, trace_call};
 use crate::world::World;
 
 /// The transport's keep-alive timeout, after which a dead connection is detected.
@@ -120,6 +122,11 @@ impl Network {
         let pair = self.pair(one, other);
         self.inner.lock().epochs[pair] += 1;
         self.changed.notify_waiters();
+    }
+
+    /// Returns whether the links from a node to all others are blocked.
+    pub(crate) fn is_cut_off(&self, node: usize) -> bool {
+        self.nodes > 1 && (0..self.nodes).all(|to| to == node || self.link(node, to).blocks > 0)
     }
 
     fn next_call(&self) -> u64 {
@@ -236,7 +243,7 @@ pub(crate) async fn call(
     let limit = grpc_timeout(&request);
     let number = world.network.next_call();
     let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
-    trace!(world, "call {number} n{from}>n{to} {method}");
+    trace_call!(world, "call {number} n{from}>n{to} {method}");
     let wire = Call { world, from, to, number, method };
     let exchange = wire.exchange(request);
     let result = match limit {
@@ -247,7 +254,7 @@ pub(crate) async fn call(
         },
     };
     if let Err(error) = &result {
-        trace!(wire.world, "call {number} failed: {error}");
+        trace_call!(wire.world, "call {number} failed: {error}");
     }
     result
 }
@@ -442,7 +449,7 @@ impl FrameDelivery {
             network.wait_unblocked(from, to).await;
             let Some((_, part)) = self.pending.take() else { break };
             let bytes = part.data().map(Bytes::as_ref).unwrap_or_default();
-            trace!(
+            trace_call!(
                 wire.world,
                 "call {} n{from}>n{to} {} bytes {:08x}",
                 wire.number,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_core::encryption::KeyId;
 
+use crate::discovery::scenario::Scenario;
 use crate::environment::Environment;
 use crate::random::Random;
 
@@ -157,6 +158,8 @@ pub(crate) struct Plan {
     pub(crate) has_outage: bool,
     /// Whether the rollout workload runs. It needs at least two nodes and fast disks.
     pub(crate) has_rollouts: bool,
+    /// The faults of a run that simulates real SDKs instead of the other workloads.
+    pub(crate) discovery: Option<Scenario>,
     pub(crate) keys: usize,
     pub(crate) writers: usize,
     pub(crate) readers: usize,
@@ -189,14 +192,19 @@ impl Plan {
         let needs_five = faults.contains(&Fault::PartialPartition);
         let voters = if random.per_mille(250) || needs_five { 5 } else { 3 };
         let is_random = seed < FIRST_CHURN_SEED;
-        let environment =
-            if is_random { Environment::draw(seed) } else { Environment::fast(seed, voters) };
+        let discovery = Scenario::for_seed(seed);
+        let environment = match &discovery {
+            Some(it) => Environment { voters: it.voters, ..Environment::fast(seed, it.nodes()) },
+            None if is_random => Environment::draw(seed),
+            None => Environment::fast(seed, voters),
+        };
         // A single voter cannot repair its log.
         faults.retain(|fault| *fault != Fault::BitFlip || environment.voters > 1);
         Self {
             is_encrypted,
             has_outage: is_random,
             has_rollouts: seed >= FIRST_ROLLOUT_SEED,
+            discovery,
             keys: random.count(3..7),
             writers: random.count(3..6),
             readers: random.count(2..5),

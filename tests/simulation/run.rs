@@ -2,6 +2,7 @@
 //! invariants.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +19,7 @@ use crate::locks::{self, Locks};
 use crate::rollouts::RolloutWorkload;
 use crate::trace::trace;
 use crate::world::World;
-use crate::{client, encryption, instances, listener, nemesis};
+use crate::{client, discovery, encryption, instances, listener, nemesis};
 
 /// Interval between invariant checks during a run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(40);
@@ -41,6 +42,8 @@ pub(crate) struct Report {
     pub(crate) operations: usize,
     pub(crate) acknowledged: usize,
     pub(crate) compared: u64,
+    /// How often each documented exception has excused the loss of a running instance.
+    pub(crate) exceptions: BTreeMap<String, usize>,
     /// The first invariant violation.
     pub(crate) failure: Option<String>,
     pub(crate) tail: String,
@@ -93,6 +96,7 @@ pub(crate) fn run(seed: u64) -> Report {
         operations: history.operations.len(),
         acknowledged: acknowledged.count(),
         compared: world.replicas.lock().compared,
+        exceptions: world.exceptions.lock().clone(),
         failure: world.failure(),
         tail: world.trace.tail(),
     };
@@ -116,6 +120,9 @@ async fn run_scenario(world: Arc<World>) {
     nemesis::members::add_learners(&world).await;
     if !converged::wait_for_convergence(&world).await {
         return;
+    }
+    if let Some(scenario) = &world.plan.discovery {
+        return discovery::run(&world, scenario).await;
     }
     let check_periodically = world.spawn(check_periodically(Arc::clone(&world)));
     for number in 0..world.plan.listeners {

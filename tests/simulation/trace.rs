@@ -93,3 +93,13 @@ macro_rules! trace {
     };
 }
 pub(crate) use trace;
+
+/// Like [`trace`], except in runs with real SDKs, whose idle minutes would fill the trace with calls.
+macro_rules! trace_call {
+    ($world:expr, $($what:tt)*) => {
+        if $world.plan.discovery.is_none() {
+            $world.trace.line(format_args!($($what)*));
+        }
+    };
+}
+pub(crate) use trace_call;

@@ -1,5 +1,6 @@
 //! State of one simulation run: nodes, network, clocks and the checkers' records.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -50,6 +51,8 @@ pub(crate) struct World {
     pub(crate) replicas: Mutex<Replicas>,
     pub(crate) listeners: Mutex<ListenerStates>,
     pub(crate) instances: Mutex<Instances>,
+    /// How often each documented exception has excused the loss of a running instance.
+    pub(crate) exceptions: Mutex<BTreeMap<String, usize>>,
     /// Whether fault injection has ended. The clients then stop too.
     pub(crate) is_over: AtomicBool,
     /// Whether a disk is lost or damaged, and its node is not yet replaced or repaired. No second
@@ -134,6 +137,7 @@ impl World {
                 replicas: Mutex::default(),
                 listeners: Mutex::default(),
                 instances: Mutex::default(),
+                exceptions: Mutex::default(),
                 is_over: AtomicBool::new(false),
                 is_replacing: AtomicBool::new(false),
                 vote_waiter: Mutex::new(None),
@@ -184,7 +188,8 @@ impl World {
     }
 
     pub(crate) fn index_of(&self, address: &str) -> Option<usize> {
-        (0..self.nodes()).find(|index| address == self::address(*index))
+        (0..self.nodes())
+            .find(|index| address == self::address(*index) || address == http_address(*index))
     }
 
     /// Returns the node if it is up.
@@ -250,12 +255,14 @@ impl World {
         let world = Arc::downgrade(self);
         let now = move || world.upgrade().map_or(EPOCH_MS, |world| world.now_ms(index));
         let voters = self.plan.environment.voters;
+        let discovery = self.plan.discovery.as_ref();
+        let http = discovery.map(|_| http_address(index)).unwrap_or_default();
         NodeSettings {
             data_dir: self.slots[index].data_dir.clone(),
-            local_member: Member { peer: address(index), ..Member::default() },
+            local_member: Member { peer: address(index), http, ..Member::default() },
             peers: (0..voters).filter(|_| index < voters).map(address).collect(),
             join_only: index >= voters,
-            ready_without_leader: false,
+            ready_without_leader: discovery.is_some() && index >= voters,
             command: "quorate cluster".to_owned(),
             hold_feature_level: false,
             auto_replace: false,
@@ -272,7 +279,7 @@ impl World {
             log_keep_bytes: LOG_KEEP_BYTES,
             segment_bytes: SEGMENT_BYTES,
             wall_clock: WallClock::new(now),
-            orphan_protect_percent: 50,
+            orphan_protect_percent: discovery.map_or(50, |it| it.held_back_percent),
             data_limits: Default::default(),
             host: self.host(index),
         }
@@ -469,6 +476,10 @@ impl World {
 
 pub(crate) fn address(index: usize) -> String {
     format!("n{index}:7848")
+}
+
+fn http_address(index: usize) -> String {
+    format!("n{index}:8848")
 }
 
 /// Returns the config key with this index. Clients write only the first few.

@@ -1,0 +1,113 @@
+//! What is true of the cluster at one moment. The checkers know it; the nodes and clients do not.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::client_network::ClientNetwork;
+use super::frontend::SERVICE;
+use crate::instances::service;
+
+/// The time without a ready voter from which the checkers accept that the nodes see an outage. The
+/// manual states 10 s, and the nodes may have doubts a little earlier.
+const LONGEST_ELECTION: Duration = Duration::from_secs(7);
+/// The "few seconds" that a node needs to learn of newer registrations after a partition.
+pub(super) const RESYNC: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct NodeFacts {
+    /// `None` while the node is down.
+    pub(super) incarnation: Option<u64>,
+    pub(super) is_learner: bool,
+    pub(super) is_paused: bool,
+    /// Whether the node reaches no other node.
+    pub(super) is_cut_off: bool,
+    pub(super) has_vanished: bool,
+    pub(super) is_stale: bool,
+    pub(super) is_ready: bool,
+    /// The time since which the node has been down, paused or cut off.
+    pub(super) lost_since: Option<Instant>,
+    /// The time since which the node has been running and connected to a majority.
+    pub(super) in_majority_since: Option<Instant>,
+    /// The health of each instance by port, if a subscriber can get a list from this node.
+    pub(super) list: Option<BTreeMap<u16, bool>>,
+}
+
+impl NodeFacts {
+    /// Returns whether the node has been in a majority for long enough to know what that knows.
+    pub(super) fn is_in_sync(&self) -> bool {
+        self.in_majority_since.is_some_and(|since| since.elapsed() >= RESYNC)
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Facts {
+    pub(super) time: Instant,
+    pub(super) nodes: Vec<NodeFacts>,
+    pub(super) has_majority: bool,
+    pub(super) is_outage: bool,
+    /// The last time at which there was an outage.
+    pub(super) last_outage: Option<Instant>,
+    last_ready: Instant,
+}
+
+impl Facts {
+    pub(super) fn new(nodes: usize) -> Self {
+        let time = Instant::now();
+        let nodes = vec![NodeFacts::default(); nodes];
+        Self {
+            time,
+            nodes,
+            has_majority: true,
+            is_outage: false,
+            last_outage: None,
+            last_ready: time,
+        }
+    }
+
+    /// Returns the facts of this moment, given the previous ones.
+    pub(super) fn next(&self, network: &ClientNetwork) -> Self {
+        let time = Instant::now();
+        let mut nodes: Vec<_> = (0..self.nodes.len()).map(|it| self.observe(network, it)).collect();
+        let voters = || nodes.iter().filter(|it| !it.is_learner);
+        let has_majority =
+            voters().filter(|it| it.lost_since.is_none()).count() * 2 > voters().count();
+        let has_ready_voter = voters().any(|it| it.is_ready && it.lost_since.is_none());
+        for (node, before) in nodes.iter_mut().zip(&self.nodes) {
+            let is_in_majority = has_majority && node.lost_since.is_none();
+            node.in_majority_since =
+                is_in_majority.then(|| before.in_majority_since.unwrap_or(time));
+        }
+        let last_ready = if has_ready_voter { time } else { self.last_ready };
+        let is_outage = !has_majority
+            || !has_ready_voter && (self.is_outage || time >= last_ready + LONGEST_ELECTION);
+        let last_outage = is_outage.then_some(time).or(self.last_outage);
+        Self { time, nodes, has_majority, is_outage, last_outage, last_ready }
+    }
+
+    fn observe(&self, network: &ClientNetwork, index: usize) -> NodeFacts {
+        let world = &network.world;
+        let mut facts = NodeFacts {
+            is_learner: index >= world.plan.environment.voters,
+            is_paused: world.simulated_host(index).is_paused(),
+            is_cut_off: world.network.is_cut_off(index),
+            has_vanished: network.has_vanished(index),
+            ..NodeFacts::default()
+        };
+        if let Some(running) = world.running(index) {
+            let node = running.node;
+            facts.incarnation = Some(running.incarnation);
+            facts.is_stale = node.staleness().is_some();
+            facts.is_ready = node.is_ready();
+            if !facts.is_paused && !facts.has_vanished && node.has_started() {
+                let instances = node.naming().view(&service(SERVICE)).instances;
+                facts.list = Some(instances.iter().map(|it| (it.port, it.healthy)).collect());
+            }
+        }
+        let is_lost = facts.incarnation.is_none() || facts.is_paused || facts.is_cut_off;
+        facts.lost_since =
+            is_lost.then(|| self.nodes[index].lost_since.unwrap_or_else(Instant::now));
+        facts
+    }
+}

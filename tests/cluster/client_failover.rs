@@ -8,5 +8,6 @@ mod peer_links;
 mod rebalance;
 mod replaced_connection;
 mod restart;
+mod silent_clients;
 mod slow_follower;
 mod stale_node;

@@ -1,5 +1,7 @@
 //! State of one simulation run: nodes, network, clocks and the checkers' records.
 
+mod settings;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -9,15 +11,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
-use quorate_core::time::WallClock;
-use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::host::{Host, Simulation};
 use quorate_raft::log::{self, LogError};
 use quorate_raft::node::Node;
-use quorate_raft::node::history_retention::HistoryRetention;
-use quorate_raft::node::settings::NodeSettings;
 use quorate_raft::node::startup::{PeerCalls, StartError};
-use quorate_raft::types::Member;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
@@ -28,18 +25,13 @@ use crate::instances::Instances;
 use crate::invariant::no_missed_change::ListenerStates;
 use crate::invariant::replicas::Replicas;
 use crate::network::Network;
-use crate::plan::{ENCRYPTION_KEYS, Plan, key_id};
+use crate::plan::Plan;
 use crate::random::Random;
 use crate::scheduler::Scheduler;
 use crate::trace::{Trace, trace};
 
 /// Initial time of every wall clock: 2026-01-01.
 const EPOCH_MS: u64 = 1_767_225_600_000;
-/// Size of a log segment. It is small, so that segments roll and snapshots are taken and sent many
-/// times in a run.
-const SEGMENT_BYTES: u32 = 16 << 10;
-const SNAPSHOT_EVERY_BYTES: u64 = 12 << 10;
-const LOG_KEEP_BYTES: u64 = 6 << 10;
 
 pub(crate) struct World {
     pub(crate) seed: u64,
@@ -242,47 +234,6 @@ impl World {
         let is_correct = |slot: &&NodeSlot| slot.state.lock().clock_offset_ms == 0;
         let correct = self.slots.iter().filter(is_correct).count();
         (correct * 2 > self.nodes()).then(|| self.true_ms())
-    }
-
-    /// Returns the keyring of a node that is starting.
-    fn keyring(&self, index: usize) -> Arc<Keyring> {
-        let keys = if self.plan.is_encrypted { 0..ENCRYPTION_KEYS } else { 0..0 };
-        let keys = keys.map(|number| EncryptionKey::new(key_id(number), [number; 32]));
-        Keyring::new(keys.collect(), self.host(index))
-    }
-
-    fn config(self: &Arc<Self>, index: usize) -> NodeSettings {
-        let world = Arc::downgrade(self);
-        let now = move || world.upgrade().map_or(EPOCH_MS, |world| world.now_ms(index));
-        let voters = self.plan.environment.voters;
-        let discovery = self.plan.discovery.as_ref();
-        let http = discovery.map(|_| http_address(index)).unwrap_or_default();
-        NodeSettings {
-            data_dir: self.slots[index].data_dir.clone(),
-            local_member: Member { peer: address(index), http, ..Member::default() },
-            peers: (0..voters).filter(|_| index < voters).map(address).collect(),
-            join_only: index >= voters,
-            ready_without_leader: discovery.is_some() && index >= voters,
-            command: "quorate cluster".to_owned(),
-            hold_feature_level: false,
-            auto_replace: false,
-            auto_replace_after: Duration::from_secs(30),
-            history: HistoryRetention::default(),
-            secrets: vec!["secret".to_owned()],
-            certificates: None,
-            keyring: self.keyring(index),
-            heartbeat: Duration::from_millis(100),
-            election_min: Duration::from_millis(400),
-            election_max: Duration::from_millis(800),
-            snapshot_threshold_bytes: SNAPSHOT_EVERY_BYTES,
-            snapshot_interval: Duration::from_secs(3600),
-            log_keep_bytes: LOG_KEEP_BYTES,
-            segment_bytes: SEGMENT_BYTES,
-            wall_clock: WallClock::new(now),
-            orphan_protect_percent: discovery.map_or(50, |it| it.held_back_percent),
-            data_limits: Default::default(),
-            host: self.host(index),
-        }
     }
 
     /// Starts a node that is down.

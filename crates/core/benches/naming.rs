@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_core::naming::registry::orphans::OrphanPolicy;
+use quorate_core::naming::registry::silence::NoFaults;
 use quorate_core::naming::{ClientId, Instance, Registry, ServiceKey};
 use quorate_core::time::WallClock;
 use tokio::time::Instant;
@@ -112,7 +113,9 @@ fn measure(count: u32) -> Result<()> {
         time_with_registrations(&survivor, || survivor.mark_unreachable(1, now))?,
     );
     let retained = usize::try_from(count)?;
-    let sweep = |seconds| assert_eq!(survivor.sweep_orphans(at(seconds), &ORPHAN_POLICY), retained);
+    let sweep = |seconds| {
+        assert_eq!(survivor.sweep_orphans(at(seconds), &ORPHAN_POLICY, &NoFaults), retained)
+    };
     print("first sweep", time_with_registrations(&survivor, || sweep(45))?);
     let (elapsed, longest) = time_with_registrations(&survivor, || {
         (0..SWEEPS).for_each(|more| sweep(46 + u64::from(more)))
@@ -121,7 +124,7 @@ fn measure(count: u32) -> Result<()> {
     print(
         "removal of the instances",
         time_with_registrations(&survivor, || {
-            assert_eq!(survivor.sweep_orphans(at(180), &ORPHAN_POLICY), 0)
+            assert_eq!(survivor.sweep_orphans(at(180), &ORPHAN_POLICY, &NoFaults), 0)
         })?,
     );
     Ok(())

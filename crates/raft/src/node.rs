@@ -342,16 +342,25 @@ impl Node {
     }
 
     /// Removes a disconnected client's instances of a service, now or after their
-    /// [grace period](crate::ephemeral::grace). The timeline then reports `cause`.
+    /// [grace period](crate::ephemeral::grace). The timeline then reports `cause`. `last_request` is
+    /// the time of the client's last request on the connection.
     pub fn end_registration(
         &self,
         service: &ServiceKey,
         client: &ClientId,
         how: Disconnect,
         cause: ChangeCause,
+        last_request: Instant,
     ) {
         let instances = &self.inner.instances;
-        instances.grace.disconnect(service, client, how, cause, instances.is_current());
+        instances.grace.disconnect(
+            service,
+            client,
+            how,
+            cause,
+            last_request,
+            instances.is_current(),
+        );
     }
 
     /// Waits until this node has synced the other nodes' instances, or until the deadline.

@@ -14,6 +14,8 @@ use crate::instances::service;
 const LONGEST_ELECTION: Duration = Duration::from_secs(7);
 /// The "few seconds" that a node needs to learn of newer registrations after a partition.
 pub(super) const RESYNC: Duration = Duration::from_secs(5);
+/// The longest extension of the heartbeat timeouts by a hanging member.
+pub(super) const MAX_HANG: Duration = Duration::from_secs(50);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct NodeFacts {
@@ -21,6 +23,7 @@ pub(super) struct NodeFacts {
     pub(super) incarnation: Option<u64>,
     pub(super) is_learner: bool,
     pub(super) is_paused: bool,
+    last_paused: Option<Instant>,
     /// Whether the node reaches no other node.
     pub(super) is_cut_off: bool,
     pub(super) has_vanished: bool,
@@ -35,6 +38,13 @@ pub(super) struct NodeFacts {
 }
 
 impl NodeFacts {
+    /// Returns whether a connection that the node has accepted may be waiting for an answer. The
+    /// other nodes cannot see that a pause has ended behind a partition.
+    pub(super) fn may_hang(&self) -> bool {
+        self.is_paused
+            || self.is_cut_off && self.last_paused.is_some_and(|it| it.elapsed() < MAX_HANG)
+    }
+
     /// Returns whether the node has been in a majority for long enough to know what that knows.
     pub(super) fn is_in_sync(&self) -> bool {
         self.in_majority_since.is_some_and(|since| since.elapsed() >= RESYNC)
@@ -105,6 +115,7 @@ impl Facts {
                 facts.list = Some(instances.iter().map(|it| (it.port, it.healthy)).collect());
             }
         }
+        facts.last_paused = facts.is_paused.then(Instant::now).or(self.nodes[index].last_paused);
         let is_lost = facts.incarnation.is_none() || facts.is_paused || facts.is_cut_off;
         facts.lost_since =
             is_lost.then(|| self.nodes[index].lost_since.unwrap_or_else(Instant::now));

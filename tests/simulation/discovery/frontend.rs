@@ -35,6 +35,7 @@ struct OpenConnection {
     tracked: TrackedConnection,
     sdk: &'static str,
     has_registered: bool,
+    last_request: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -95,12 +96,21 @@ impl Frontend {
         grpc.last_number += 1;
         let number = grpc.last_number;
         let tracked = TrackedConnection { number, address, fingerprint: address, opened_at: now };
-        grpc.open.insert(number, OpenConnection { tracked, sdk, has_registered: false });
+        grpc.open.insert(
+            number,
+            OpenConnection { tracked, sdk, has_registered: false, last_request: now },
+        );
         Some(number)
     }
 
     pub(super) fn is_open(&self, number: u64) -> bool {
         self.grpc.lock().open.contains_key(&number)
+    }
+
+    /// Handles a health check, and returns whether it succeeds.
+    pub(super) fn check_health(&self, number: u64) -> bool {
+        let mut grpc = self.grpc.lock();
+        grpc.open.get_mut(&number).map(|it| it.last_request = Instant::now()).is_some()
     }
 
     fn client_id(&self, number: u64) -> ClientId {
@@ -112,6 +122,7 @@ impl Frontend {
         let mut grpc = self.grpc.lock();
         let Some(connection) = grpc.open.get_mut(&number) else { return false };
         connection.has_registered = true;
+        connection.last_request = Instant::now();
         server::register(node, &service(SERVICE), &self.client_id(number), instance(port))
     }
 
@@ -122,7 +133,8 @@ impl Frontend {
 
     fn end(&self, node: &Node, number: u64, is_sent_away: bool) {
         let mut grpc = self.grpc.lock();
-        let Some(OpenConnection { tracked, sdk, has_registered: true }) = grpc.open.remove(&number)
+        let Some(OpenConnection { tracked, sdk, has_registered: true, last_request }) =
+            grpc.open.remove(&number)
         else {
             return;
         };
@@ -135,7 +147,13 @@ impl Frontend {
             })
         });
         let client = self.client_id(number);
-        node.end_registration(&service(SERVICE), &client, how, ChangeCause::ConnectionClosed);
+        node.end_registration(
+            &service(SERVICE),
+            &client,
+            how,
+            ChangeCause::ConnectionClosed,
+            last_request,
+        );
     }
 
     /// Closes the connections that should leave a stale node. Never returns.

@@ -189,7 +189,7 @@ impl GrpcClient {
             return false;
         };
         for _ in 0..self.behavior.health_attempts {
-            let check = move |it: &Frontend, _: &_| it.is_open(number);
+            let check = move |it: &Frontend, _: &_| it.check_health(number);
             if self.provider.network.request(&frontend, TIMEOUT, check).await == Ok(true) {
                 self.state.lock().last_response = Instant::now();
                 return true;

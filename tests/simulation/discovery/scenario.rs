@@ -96,6 +96,8 @@ pub(crate) struct Scenario {
     /// Whether the last node is a learner with `ready_without_leader`.
     pub(crate) has_learner: bool,
     pub(crate) held_back_percent: usize,
+    /// The multiple of the default Raft timeouts. Longer ones also make a run cheaper.
+    pub(crate) raft_timeout_factor: u32,
     pub(crate) episodes: Vec<Episode>,
     /// The time at which all dates advance by days. A node that is down then has stopped for days.
     pub(crate) days_pass_at: Option<Duration>,
@@ -112,6 +114,7 @@ impl Scenario {
             voters: 3,
             has_learner: false,
             held_back_percent: 100,
+            raft_timeout_factor: 1,
             episodes: script.episodes(),
             days_pass_at: None,
         })
@@ -134,6 +137,7 @@ impl Scenario {
             has_learner: voters == 3 && random.per_mille(200),
             // Mass-removal protection would hide the loss of an instance.
             held_back_percent: *random.pick(&[100, 100, 100, 50]),
+            raft_timeout_factor: *random.pick(&[1, 3, 3, 3]),
             episodes: Vec::new(),
             days_pass_at: None,
         };

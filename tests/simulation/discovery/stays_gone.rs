@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::facts::{Facts, NodeFacts, RESYNC};
+use super::facts::{Facts, MAX_HANG, NodeFacts};
 use super::provider::{ClientEvent, Sdk};
 
 const UNHEALTHY_AFTER: Duration = Duration::from_secs(15);
@@ -14,7 +14,6 @@ const REMOVED_AFTER: Duration = Duration::from_secs(30);
 const GRACE: Duration = Duration::from_secs(45);
 const MOVE_GRACE: Duration = Duration::from_secs(65);
 const MAX_GRACE: Duration = Duration::from_secs(180);
-const MAX_HANG_EXTENSION: Duration = Duration::from_secs(50);
 const RETURN_WINDOW: Duration = Duration::from_secs(15);
 /// The time that the nodes need to notice a change, to run their next check and to replicate it.
 const SLACK: Duration = Duration::from_secs(6);
@@ -64,7 +63,7 @@ impl StaysGone {
     }
 
     fn deadline(&self) -> Instant {
-        self.due + self.extension.min(MAX_HANG_EXTENSION) + SLACK
+        self.due + self.extension.min(MAX_HANG) + SLACK
     }
 
     pub(super) fn record(&mut self, time: Instant, event: ClientEvent, facts: &Facts) {
@@ -108,7 +107,7 @@ impl StaysGone {
     /// Returns whether the instance may be listed now, because its client is running or its time is
     /// not up.
     fn may_be_listed(&self, facts: &Facts) -> bool {
-        let extension = self.extension.min(MAX_HANG_EXTENSION);
+        let extension = self.extension.min(MAX_HANG);
         let is_orphan = |node: &usize| {
             let since = facts.nodes[*node].lost_since;
             since.is_some_and(|it| facts.time < it + self.orphan_grace() + extension + SLACK)
@@ -131,9 +130,9 @@ impl StaysGone {
                 self.keep_until(now + self.orphan_grace());
             }
             let is_relevant = !node.is_learner || self.used.contains(&index);
-            if self.sends_heartbeats && may_be_listed && node.is_paused && is_relevant {
+            if self.sends_heartbeats && may_be_listed && node.may_hang() && is_relevant {
                 // The nodes count a hang from the last response before it.
-                self.extension += if before_node.is_paused { now - before.time } else { SLACK };
+                self.extension += if before_node.may_hang() { now - before.time } else { SLACK };
             }
         }
         if may_be_listed && facts.is_outage {
@@ -207,7 +206,7 @@ impl StaysGone {
             if self.removed_by.contains(&index) {
                 return Err(format!("stopped {silence:?} ago, and has reappeared on n{index}"));
             }
-            let limit = UNHEALTHY_AFTER + self.extension.min(MAX_HANG_EXTENSION) + SLACK;
+            let limit = UNHEALTHY_AFTER + self.extension.min(MAX_HANG) + SLACK;
             if *is_healthy && silence > limit {
                 return Err(format!("stopped {silence:?} ago, but is healthy on n{index}"));
             }

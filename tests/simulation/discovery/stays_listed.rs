@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::facts::{Facts, RESYNC};
+use super::facts::{Facts, NodeFacts, RESYNC};
 use super::provider::ClientEvent;
 
 /// The time for which a node must have listed an instance to have it in its cache file.
@@ -33,6 +33,8 @@ pub(super) enum Exception {
     NoRoute,
     /// A node without a majority has received every heartbeat for 30 s, and relies on the next.
     ServedByMinority,
+    /// A learner with `ready_without_leader` is cut off, and its client also uses other nodes.
+    ReadyWithoutMajority,
     /// The Python SDK has closed a working connection.
     PythonReconnectedTwice,
 }
@@ -42,6 +44,7 @@ struct NodeHistory {
     listed_since: Option<Instant>,
     /// Whether the node has known the instance for long enough to keep it on its own.
     has_known: bool,
+    has_handled_http: bool,
     has_acknowledged: bool,
     /// The first and last of the heartbeats that the node has received in a row without a majority.
     steady: Option<(Instant, Instant)>,
@@ -87,6 +90,7 @@ impl StaysListed {
             }
             ClientEvent::Handled { node } => {
                 let history = &mut self.nodes[node];
+                history.has_handled_http |= self.waiting.is_some();
                 let run = history.steady.filter(|(_, last)| time < *last + MAX_GAP);
                 let first = run.map_or(time, |(first, _)| first);
                 let is_minority = facts.nodes[node].in_majority_since.is_none();
@@ -133,6 +137,13 @@ impl StaysListed {
                 self.except(Exception::UnknownLearner);
             }
         }
+        let is_ready_alone = |it: &NodeFacts| it.is_learner && it.in_majority_since.is_none();
+        let mut used = self.nodes.iter().zip(&facts.nodes).filter(|(it, _)| it.has_handled_http);
+        if self.exception.is_none_or(|it| it == Exception::ReadyWithoutMajority)
+            && used.any(|(_, node)| is_ready_alone(node))
+        {
+            self.except(Exception::ReadyWithoutMajority);
+        }
         if self.recovered.is_some_and(|it| it.elapsed() >= RESYNC) {
             self.exception = None;
         }
@@ -164,11 +175,15 @@ impl StaysListed {
                     .all(|(it, _)| it.listed_since.is_some_and(|it| it.elapsed() >= SAVE_TIME));
             return Ok(None);
         };
-        // A node without a majority removes no instance, so that exception only excuses its health.
-        let is_excused = |it: &Exception| {
-            *it != Exception::ServedByMinority
-                || is_listed
-                || facts.has_majority && !facts.is_outage
+        // A node without a majority removes no instance.
+        let is_excused = |it: &Exception| match it {
+            Exception::ServedByMinority => is_listed || !facts.is_outage,
+            Exception::ReadyWithoutMajority => is_listed,
+            Exception::HiddenHang
+            | Exception::SecondHang
+            | Exception::UnknownLearner
+            | Exception::NoRoute
+            | Exception::PythonReconnectedTwice => true,
         };
         let Some(exception) = self.exception.filter(is_excused) else {
             let state = if is_listed { "unhealthy" } else { "missing" };

@@ -4,9 +4,9 @@
 //! node modifies only its own record set, and receives the other nodes' sets as deltas
 //! ([`node_records`]). The view of a service merges all sets ([`view`]). The newest registration at
 //! each address wins, however often a client moved between nodes. [`liveness`] handles heartbeats
-//! and expiry, and [`orphans`] handles the records of unreachable nodes. [`journal`] records each
-//! change with its cause, and [`budget`] limits the memory. [`lost_addresses`] counts the clients that
-//! return after an outage.
+//! and expiry, and [`orphans`] handles the records of unreachable nodes. Both leave it to a
+//! [`silence`] rule how long a client has been silent. [`journal`] records each change with its cause,
+//! and [`budget`] limits the memory. [`lost_addresses`] counts the clients that return after an outage.
 
 mod budget;
 mod codec;
@@ -16,6 +16,7 @@ pub mod lost_addresses;
 pub mod node_records;
 pub mod orphans;
 mod registration;
+pub mod silence;
 mod view;
 
 use std::cmp::Reverse;
@@ -33,6 +34,7 @@ use self::budget::RegistryBudget;
 use self::journal::{InstanceJournal, SuspectQueue, Suspicion};
 use self::node_records::{NodeRecords, SetId, SyncState};
 use self::orphans::SweepProgress;
+use self::silence::HeartbeatTrail;
 pub use self::view::{ServiceCounts, ServiceView};
 use super::instance::{Instance, InstanceAddress, Metadata};
 use super::key::{ClientId, ServiceKey};
@@ -81,6 +83,8 @@ struct RecordState {
     /// The time of the last heartbeat or, for a tombstone, of the deregistration. Used only for the
     /// records that this node owns.
     last_heartbeat: Instant,
+    /// The earlier heartbeats, if this node owns the record and its client sends any.
+    trail: Option<Box<HeartbeatTrail>>,
 }
 
 /// The records of one service that this node knows, from the record sets of all nodes.
@@ -128,8 +132,6 @@ struct RegistryState {
     sweeps: BTreeMap<SetId, SweepProgress>,
     /// Whether this node reaches no majority of the voters.
     is_minority: bool,
-    /// The time before which no instance is removed for lack of contact.
-    retain_until: Option<Instant>,
     wall_ms: WallClock,
     /// The hybrid logical clock: the highest timestamp issued here or seen in a delta, in
     /// microseconds.
@@ -241,32 +243,25 @@ impl RegistryState {
         let service =
             self.services.get_key_value(service).map_or(service, |(existing, _)| existing);
         let (service, client) = (service.clone(), client.clone());
-        if client.uses_heartbeats()
-            && let RecordData::Live(instances) = &data
-        {
-            let check_delay = liveness::next_check_delay(&self.timeouts(&service, instances));
-            self.expiry_checks.push(Reverse((now + check_delay, version)));
-        }
-        self.put(
-            local_set,
-            Arc::new(Registration { service, client, version, timestamp, data }),
-            now,
-        );
+        let trail = match &data {
+            RecordData::Live(instances) if client.uses_heartbeats() => {
+                Some(self.schedule_expiry(&service, &client, instances, version, now))
+            }
+            RecordData::Live(_) | RecordData::Tombstone(_) => None,
+        };
+        let record = Arc::new(Registration { service, client, version, timestamp, data });
+        self.put(local_set, RecordState { record, last_heartbeat: now, trail });
         RecordVersion { set: local_set, version }
     }
 
     /// Stores a record in a set, replacing the client's previous record for the service there. If
     /// the set belongs to another node, returns the record that this node itself owns for the same
     /// client and service, if any.
-    fn put(
-        &mut self,
-        id: SetId,
-        record: Arc<Registration>,
-        last_heartbeat: Instant,
-    ) -> Option<Arc<Registration>> {
+    fn put(&mut self, id: SetId, state: RecordState) -> Option<Arc<Registration>> {
+        let record = &state.record;
         let (local_set, now_ms) = (self.local_set, self.now_us() / 1000);
         let set = self.sets.get_mut(&id)?;
-        set.insert(&record);
+        set.insert(record);
         let is_tombstone =
             matches!(&record.data, RecordData::Tombstone(addresses) if !addresses.is_empty());
         let (service, record_key) = (record.service.clone(), (record.client.clone(), id));
@@ -281,10 +276,8 @@ impl RegistryState {
         };
         let local_record = local_record.map(|local_record| Arc::clone(&local_record.record));
         let (is_serving, mut suspicion) = (record.data.is_serving(), Suspicion::Changed);
-        self.budget.add(&record, existing.records.len());
-        if let Some(before) =
-            existing.records.insert(record_key, RecordState { record, last_heartbeat })
-        {
+        self.budget.add(record, existing.records.len());
+        if let Some(before) = existing.records.insert(record_key, state) {
             set.remove(before.record.version);
             self.budget.remove(&before.record, existing.records.len());
             if !before.record.data.instances().is_empty() {
@@ -347,7 +340,6 @@ impl Registry {
             pending_heartbeats: BTreeMap::new(),
             sweeps: BTreeMap::new(),
             is_minority: false,
-            retain_until: None,
             wall_ms,
             clock_us: 0,
             changes: 0,

@@ -1,7 +1,6 @@
 //! Saves the ephemeral instances to a cache file and loads them at startup, so that clients get the
-//! last known instance lists instead of empty ones after the whole cluster restarts. If other nodes
-//! kept running while this node was down, a cached instance expires when those nodes would have
-//! removed it.
+//! last known instance lists instead of empty ones after the whole cluster restarts. What a peer
+//! knows more recently [overrides the file](super::orphan_merge).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,6 +15,9 @@ use quorate_core::naming::Registry;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
 use tokio::time::{Instant, sleep};
 
+use super::grace::InstanceGrace;
+use super::orphan_exchange::{before, millis};
+use super::orphan_merge::OrphanMerge;
 use super::sync::InstanceSync;
 use crate::node::identity::sync_directory_of;
 
@@ -28,7 +30,9 @@ const PAUSE_PER_MIB: Duration = Duration::from_millis(500);
 const FILE_NAME: &str = "instances.known";
 /// The start of the file's first line. That line ends with the MD5 of everything after it: the
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
-/// milliseconds for which its owner node had been unreachable, and by its length.
+/// milliseconds for which its owner node had been unreachable, and by its length. If the node was not
+/// part of a working cluster, four more bytes hold the seconds since it last was. Earlier releases
+/// ignore them.
 const HEADER_PREFIX: &str = "quorate instances 1";
 /// Length of the first line.
 const HEADER_BYTES: usize = HEADER_PREFIX.len() + 34;
@@ -56,7 +60,8 @@ impl InstanceSync {
         let registry = Arc::clone(&self.registry);
         let path = self.directory.join(FILE_NAME);
         let now_ms = self.clock.date().0;
-        let save = move || write_cache(&path, &registry, now_ms);
+        let current_age = self.grace.current_at().map_or(Duration::MAX, |it| it.elapsed());
+        let save = move || write_cache(&path, &registry, now_ms, current_age);
         match self.tasks.host().run_blocking(save).await {
             Ok(Ok(bytes)) => Some(bytes),
             Ok(Err(error)) => {
@@ -67,15 +72,15 @@ impl InstanceSync {
         }
     }
 
-    /// Loads the cached instances as orphans, whose owner nodes count as unreachable. With a
-    /// `max_age`, the time since the file was written counts toward their expiry, and a file older
-    /// than `max_age` is ignored. Without a `max_age`, that time does not count. A corrupt file is
-    /// ignored, because the clients register again.
-    pub(super) async fn load(&self, max_age: Option<Duration>) {
+    /// Loads the cached instances as orphans, whose owner nodes count as unreachable. A corrupt file
+    /// is ignored, because the clients register again.
+    pub(super) async fn load(&self) {
         let path = self.directory.join(FILE_NAME);
-        let (registry, now, now_ms) =
-            (Arc::clone(&self.registry), Instant::now(), self.clock.date().0);
-        let load = move || read_cache(&path, &registry, max_age, now, now_ms);
+        let registry = Arc::clone(&self.registry);
+        let grace = Arc::clone(&self.grace);
+        let now = Instant::now();
+        let now_ms = self.clock.date().0;
+        let load = move || read_cache(&path, &registry, &grace, now, now_ms);
         match self.tasks.host().run_blocking(load).await {
             Ok(Ok(true)) => tracing::info!(
                 records = self.registry.counts().orphaned,
@@ -100,7 +105,12 @@ fn header(file: &File) -> io::Result<String> {
 }
 
 /// Writes the cache file one delta at a time, because the registry can be large. Returns its size.
-fn write_cache(path: &Path, registry: &Registry, now_ms: u64) -> io::Result<u64> {
+fn write_cache(
+    path: &Path,
+    registry: &Registry,
+    now_ms: u64,
+    current_age: Duration,
+) -> io::Result<u64> {
     let temp_path = path.with_extension("tmp");
     let mut file =
         File::options().create(true).read(true).write(true).truncate(true).open(&temp_path)?;
@@ -109,12 +119,14 @@ fn write_cache(path: &Path, registry: &Registry, now_ms: u64) -> io::Result<u64>
     let orphaned_for: BTreeMap<SetId, Instant> =
         registry.peer_sets().into_iter().filter_map(|(set, since)| Some((set, since?))).collect();
     for delta in registry.parts() {
-        let orphaned_for =
-            orphaned_for.get(&delta.set).map_or(0, |since| since.elapsed().as_millis());
-        file.write_all(&u64::try_from(orphaned_for).unwrap_or(u64::MAX).to_le_bytes())?;
+        let orphaned_ms = orphaned_for.get(&delta.set).map_or(0, |since| millis(since.elapsed()));
+        file.write_all(&orphaned_ms.to_le_bytes())?;
         let delta = delta.encode();
         file.write_all(&(delta.len() as u64).to_le_bytes())?;
         file.write_all(&delta)?;
+    }
+    if current_age.as_secs() > 1 {
+        file.write_all(&u32::try_from(current_age.as_secs()).unwrap_or(u32::MAX).to_le_bytes())?;
     }
     file.write_all_at(header(&file)?.as_bytes(), 0)?;
     file.sync_all()?;
@@ -128,11 +140,26 @@ fn read_number(mut file: &File) -> io::Result<u64> {
     file.read_exact(&mut bytes).map(|()| u64::from_le_bytes(bytes))
 }
 
-/// Restores the deltas of the cache file one at a time. Returns false if the file is too old.
+/// Returns the milliseconds from the last time that the file's node was part of a working cluster to
+/// the write of the file. `first_delta` is the position of the first delta's entry.
+fn read_current_age_ms(file: &File, first_delta: u64) -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    let mut position = first_delta;
+    while file.read_exact_at(&mut bytes, position.saturating_add(8)).is_ok() {
+        position = position.saturating_add(16).saturating_add(u64::from_le_bytes(bytes));
+    }
+    let mut seconds = [0; 4];
+    if position < file.metadata()?.len() {
+        file.read_exact_at(&mut seconds, position)?;
+    }
+    Ok(u64::from(u32::from_le_bytes(seconds)) * 1000)
+}
+
+/// Merges the deltas of the cache file one at a time. Returns whether that changed the registry.
 fn read_cache(
     path: &Path,
     registry: &Registry,
-    max_age: Option<Duration>,
+    grace: &InstanceGrace,
     now: Instant,
     now_ms: u64,
 ) -> io::Result<bool> {
@@ -141,20 +168,21 @@ fn read_cache(
     if header(&file)?.as_bytes() != first_line {
         return Err(io::Error::other("checksum mismatch"));
     }
-    let age = Duration::from_millis(now_ms.saturating_sub(read_number(&file)?));
-    if max_age.is_some_and(|max_age| age >= max_age) {
-        return Ok(false);
-    }
-    let age = max_age.map_or(Duration::ZERO, |_| age);
+    let file_age_ms = now_ms.saturating_sub(read_number(&file)?);
+    let before_write = |age_ms: u64| before(now, file_age_ms.saturating_add(age_ms));
+    let current_at = before_write(read_current_age_ms(&file, HEADER_BYTES as u64 + 8)?);
+    let changes = registry.change();
+    let mut merge = OrphanMerge::new(registry, grace, current_at);
     while let Ok(orphaned_ms) = read_number(&file) {
         let mut delta = Vec::new();
         (&file).take(read_number(&file)?).read_to_end(&mut delta)?;
-        // The subtraction fails if the result predates the monotonic clock's origin. Using `now`
-        // instead retains the instances longer, which is the safe direction.
-        let since = now.checked_sub(age + Duration::from_millis(orphaned_ms)).unwrap_or(now);
-        registry.restore_orphaned(Delta::decode(&delta).map_err(io::Error::other)?, since);
+        // If the monotonic clock cannot represent the time, using `now` retains the instances
+        // longer, which is the safe direction.
+        let since = before_write(orphaned_ms).unwrap_or(now);
+        merge.add(Delta::decode(&delta).map_err(io::Error::other)?, since);
     }
-    Ok(true)
+    merge.finish();
+    Ok(registry.change() != changes)
 }
 
 #[cfg(test)]
@@ -182,12 +210,17 @@ mod tests {
         before.register(&service, &client, [instance].into(), Instant::now());
         let (directory, after) = (tempfile::tempdir().unwrap(), registry(2));
         let path = directory.path().join(FILE_NAME);
-        write_cache(&path, &before, 7).unwrap();
-        let read = |now_ms| {
-            read_cache(&path, &after, Some(Duration::from_secs(1)), Instant::now(), now_ms).ok()
-        };
-        assert_eq!((read(1007), after.counts().records), (Some(false), 0));
-        assert_eq!((read(1006), after.counts().orphaned), (Some(true), 1));
+        let after = Arc::new(after);
+        let grace = InstanceGrace::new(Arc::clone(&after), 50);
+        let now = Instant::now();
+        grace.begin_outage(now);
+        let read = |now_ms| read_cache(&path, &after, &grace, now, now_ms).ok();
+        write_cache(&path, &before, 7, Duration::from_secs(600)).unwrap();
+        assert_eq!((read(1007), after.counts().orphaned), (Some(true), 1));
+        assert_eq!(grace.current_at(), now.checked_sub(Duration::from_secs(601)));
+        write_cache(&path, &before, 7, Duration::ZERO).unwrap();
+        assert_eq!(read(1007), Some(false));
+        assert_eq!(grace.current_at(), now.checked_sub(Duration::from_secs(1)));
         assert_eq!(after.view(&service).instances, before.view(&service).instances);
 
         // The released format.

@@ -1,33 +1,34 @@
-//! Decides how long an ephemeral instance stays registered without a connection.
+//! Decides how long an ephemeral instance stays registered while its client is silent.
 //!
 //! If Quorate has separated a client from its node, the client's instances stay until it has had a
-//! real chance to return. An outage of the cluster does not count toward that time; [`outage`]
-//! tracks it. Any other closed connection ends its instances at once, unless its SDK is known to
-//! be reconnecting.
+//! real chance to return. [`outage`] tracks the outages of the cluster, and [`silence`] says how much
+//! of a client's silence counts. Any other closed connection ends its instances at once, unless its
+//! SDK is known to be reconnecting.
 
 mod outage;
+mod silence;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::naming::registry::orphans::OrphanPolicy;
+use quorate_core::naming::registry::silence::SilenceRule as _;
 use quorate_core::naming::{ChangeCause, ClientId, Instance, Registry, ServiceKey};
 use tokio::time::Instant;
 
-use self::outage::Outage;
+pub(crate) use self::outage::ClusterState;
+use self::outage::{GRACE, MAX_GRACE, OutagePhase, OutageTracker};
+use self::silence::FaultHistory;
+pub(super) use self::silence::{HangingMember, MAX_HANG};
+use crate::types::NodeId;
 
-/// Time after which the instances of a lost node are removed, unless their clients appear on
-/// another node. It allows for nacos-sdk-python, which tries to register again only every 30 s and
-/// skips the attempt if it has not reconnected by then.
-const GRACE: Duration = Duration::from_secs(45);
-/// The limit for each extension of `GRACE`: by `held_back_percent`, and while clients are returning
-/// after an outage. Nacos uses the same limit.
-pub(super) const MAX_GRACE: Duration = Duration::from_secs(180);
 /// Time for a client that moves to another node. The Python SDK misses one of its turns if it is
 /// reconnecting at that moment.
 const MOVE_GRACE: Duration = Duration::from_secs(65);
@@ -69,36 +70,38 @@ impl Disconnect {
     }
 }
 
-/// The state of the cluster, as this node sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClusterState {
-    /// This node reaches no majority of the voters.
-    Minority,
-    /// This node rejects its clients, and no other node is ready.
-    Rejecting,
-    /// No node is known to be ready. That starts no outage, because it is true of every election.
-    Unready,
-    /// A node accepts clients.
-    Ready,
-}
-
 /// A client of this node whose connection has closed.
 #[derive(Debug)]
 struct DisconnectedClient {
     client: ClientId,
+    /// The start and the length of its grace period.
+    since: Instant,
     grace: Duration,
-    until: Instant,
-    /// Whether Quorate caused the disconnect, so that an outage extends the deadline.
+    /// Whether Quorate caused the disconnect, so that an outage extends the grace period.
     is_separated: bool,
+    /// The time at which a newer registration of its instances was found.
+    superseded_at: Option<Instant>,
     /// The cause of the removal, unless the client registers again.
     cause: ChangeCause,
 }
 
 impl DisconnectedClient {
-    fn attribute_to_pause(&mut self, grace_until: Option<Instant>) {
-        if let Some(grace_until) = grace_until {
-            self.until = self.until.max(grace_until);
+    /// Takes a pause of this process as the cause of the disconnect, unless another one is known.
+    fn attribute_to(&mut self, pause: Option<ProcessPause>) {
+        if let Some(pause) = pause.filter(|_| !self.is_separated) {
             self.is_separated = true;
+            if pause.grace_start + GRACE > self.since + self.grace {
+                self.since = pause.grace_start;
+                self.grace = GRACE;
+            }
+        }
+    }
+
+    fn has_expired(&self, faults: &FaultHistory, now: Instant) -> bool {
+        if self.is_separated {
+            faults.has_expired(self.since, self.grace, now)
+        } else {
+            now >= self.since + self.grace
         }
     }
 }
@@ -106,20 +109,24 @@ impl DisconnectedClient {
 /// A period during which this process was paused.
 #[derive(Debug, Clone, Copy)]
 struct ProcessPause {
-    /// The end of the grace period of the clients that disconnected because of the pause.
-    grace_until: Instant,
+    /// The start of the grace period of the clients that disconnected because of the pause.
+    grace_start: Instant,
     /// The time at which the process was found running again.
     ended: Instant,
+    has_begun_outage: bool,
 }
 
-/// The grace periods of this node's disconnected clients, and of the instances of lost nodes.
+/// The grace periods of this node's silent clients, and of the instances of lost nodes.
 pub(crate) struct InstanceGrace {
     registry: Arc<Registry>,
     orphan_policy: OrphanPolicy,
     /// Lock order: before `disconnected`.
-    outage: Mutex<Outage>,
+    outage: Mutex<OutageTracker>,
     /// Lock order: before the registry.
     disconnected: Mutex<BTreeMap<ServiceKey, Vec<DisconnectedClient>>>,
+    faults: Mutex<FaultHistory>,
+    /// See [`Self::current_at`].
+    current_at: Mutex<Option<Instant>>,
     last_pause: Mutex<Option<ProcessPause>>,
     held_back: AtomicUsize,
 }
@@ -132,6 +139,8 @@ impl InstanceGrace {
             orphan_policy: OrphanPolicy { grace: GRACE, protect_percent, max_retention: MAX_GRACE },
             outage: Mutex::default(),
             disconnected: Mutex::default(),
+            faults: Mutex::new(FaultHistory::new(Instant::now())),
+            current_at: Mutex::default(),
             last_pause: Mutex::default(),
             held_back: AtomicUsize::new(0),
         }
@@ -146,16 +155,21 @@ impl InstanceGrace {
         client: &ClientId,
         how: Disconnect,
         cause: ChangeCause,
+        last_request: Instant,
         is_current: bool,
     ) {
         let now = Instant::now();
-        let grace = how.grace();
-        let is_separated = how == Disconnect::Moved;
-        let client = client.clone();
-        let mut waiting =
-            DisconnectedClient { client, grace, until: now + grace, is_separated, cause };
-        waiting.attribute_to_pause(self.pause_grace_until(now));
-        if is_current && waiting.until <= now {
+        let mut waiting = DisconnectedClient {
+            client: client.clone(),
+            since: now,
+            grace: how.grace(),
+            is_separated: how == Disconnect::Moved,
+            superseded_at: None,
+            cause,
+        };
+        waiting
+            .attribute_to(self.recent_pause(now).or_else(|| self.pause_after(last_request, now)));
+        if is_current && waiting.grace.is_zero() {
             self.registry.remove(service, &waiting.client, None, Some(cause), now);
         } else {
             self.disconnected.lock().entry(service.clone()).or_default().push(waiting);
@@ -165,23 +179,49 @@ impl InstanceGrace {
     /// Records that this process was paused from `paused_at` until `now`.
     pub(super) fn resume(&self, paused_at: Instant, now: Instant, has_majority_run: bool) {
         // A running majority has counted the grace period from the start of the pause.
-        let since = if has_majority_run { paused_at } else { now };
-        *self.last_pause.lock() = Some(ProcessPause { grace_until: since + GRACE, ended: now });
+        let grace_start = if has_majority_run { paused_at } else { now };
+        *self.last_pause.lock() =
+            Some(ProcessPause { grace_start, ended: now, has_begun_outage: !has_majority_run });
+        self.add_hang(HangingMember::Any, paused_at..now);
         if !has_majority_run {
-            self.begin_outage();
+            self.begin_outage(now);
         }
     }
 
-    /// Returns the end of the grace period of a client that disconnects now, if a pause of this
-    /// process may be the cause.
-    pub(super) fn pause_grace_until(&self, now: Instant) -> Option<Instant> {
-        let pause = (*self.last_pause.lock())?;
-        (now < pause.grace_until.min(pause.ended + POST_PAUSE_WINDOW)).then_some(pause.grace_until)
+    /// Returns the pause of this process that may be the cause if a client disconnects now.
+    fn recent_pause(&self, now: Instant) -> Option<ProcessPause> {
+        let pause = *self.last_pause.lock();
+        pause.filter(|it| now < (it.grace_start + GRACE).min(it.ended + POST_PAUSE_WINDOW))
     }
 
-    /// Records that clients have had no node to register with.
-    pub(super) fn begin_outage(&self) {
-        *self.outage.lock() = Outage::Ongoing;
+    /// Returns the pause that has begun the current outage, if a client has not used its connection
+    /// since. An SDK closes a connection that it has given up only when it has another one, which
+    /// behind a load balancer is after the outage.
+    fn pause_after(&self, last_request: Instant, now: Instant) -> Option<ProcessPause> {
+        let pause = (*self.last_pause.lock())?;
+        let is_unused = pause.has_begun_outage && last_request < pause.ended + POST_PAUSE_WINDOW;
+        (is_unused && self.outage_age(now).is_some()).then_some(pause)
+    }
+
+    /// Returns whether a pause of this process may be the cause if a client disconnects now.
+    pub(super) fn was_paused(&self, now: Instant) -> bool {
+        self.recent_pause(now).is_some()
+    }
+
+    /// Records that a member has accepted connections without answering.
+    pub(super) fn add_hang(&self, member: HangingMember, period: Range<Instant>) {
+        self.faults.lock().add_hang(member, period);
+    }
+
+    /// Forgets a node that has left the cluster.
+    pub(super) fn forget_member(&self, id: NodeId) {
+        self.faults.lock().forget_learner(id);
+    }
+
+    /// Records that clients have had no node to register with since the last check.
+    pub(super) fn begin_outage(&self, now: Instant) {
+        self.outage.lock().begin();
+        self.faults.lock().advance(OutagePhase::Ongoing, false, now);
     }
 
     /// Returns the time since the end of an outage, or zero during it, if it still keeps instances.
@@ -189,23 +229,47 @@ impl InstanceGrace {
         self.outage.lock().age(now)
     }
 
-    /// Takes over a peer's [`Self::outage_age`], and the time for which that peer's heartbeats do not
-    /// expire. A starting node has missed the outage, which its own start may end.
-    pub(super) fn adopt(&self, outage_age: Option<Duration>, retained_for: Duration, now: Instant) {
-        // A check that began a moment ago would extend even a deadline of `now`.
-        if !retained_for.is_zero() {
-            self.registry.retain_until(now + retained_for.min(GRACE));
-        }
+    /// Returns the rest of the grace period after an outage, without its extensions.
+    pub(super) fn remaining_after_outage(&self, now: Instant) -> Duration {
+        self.outage_age(now).map_or(Duration::ZERO, |age| GRACE.saturating_sub(age))
+    }
+
+    /// Takes over a peer's [`Self::outage_age`]. A starting node has missed the outage, which its own
+    /// start may end.
+    pub(super) fn adopt_outage(&self, outage_age: Option<Duration>, now: Instant) {
         if let Some(age) = outage_age {
             self.outage.lock().adopt(age, now);
         }
     }
 
-    /// Returns whether this node would still list an instance whose node was lost this long ago.
-    pub(super) fn keeps_orphan(&self, orphaned_for: Duration, now: Instant) -> bool {
-        orphaned_for < MAX_GRACE
-            || self.outage_age(now).is_some()
-            || !self.registry.retained_for(now).is_zero()
+    /// Returns the time at which all nodes restarted. Orphaned instances count as no older than that.
+    pub(super) fn restarted_at(&self) -> Option<Instant> {
+        self.faults.lock().restarted_at
+    }
+
+    pub(super) fn set_restarted_at(&self, time: Option<Instant>) {
+        self.faults.lock().restarted_at = time;
+    }
+
+    /// Returns the last time at which this node, or one whose orphans it has taken over, was part of a
+    /// working cluster: one with a ready node, whose clients have returned from any outage.
+    pub(super) fn current_at(&self) -> Option<Instant> {
+        *self.current_at.lock()
+    }
+
+    /// Advances [`Self::current_at`] to that of another node, and returns its previous value.
+    pub(super) fn adopt_current_at(&self, time: Option<Instant>) -> Option<Instant> {
+        let mut current_at = self.current_at.lock();
+        let previous = *current_at;
+        *current_at = previous.max(time);
+        previous
+    }
+
+    /// Returns whether this node has already dropped a set that was orphaned at `since`, if it had it.
+    pub(super) fn has_dropped(&self, set: SetId, since: Instant, now: Instant) -> bool {
+        let silence = self.faults.lock().of_orphans(set, since, now);
+        self.outage_age(now).is_none()
+            && silence.is_some_and(|it| it.connections.min(it.heartbeats) >= MAX_GRACE)
     }
 
     /// Returns the number of instances that are kept beyond the grace period although their node is
@@ -214,26 +278,32 @@ impl InstanceGrace {
         self.held_back.load(Ordering::Relaxed)
     }
 
-    /// Removes the instances whose time is up. Call it about once per second.
-    pub(super) fn expire(&self, cluster: ClusterState, now: Instant) {
+    /// Removes the instances whose time is up. `is_ready` is whether this node passes its readiness
+    /// probe. Call it about once per second.
+    pub(super) fn expire(&self, cluster: ClusterState, is_ready: bool, now: Instant) {
         let registry = &self.registry;
-        let is_minority = cluster == ClusterState::Minority;
         let mut outage = self.outage.lock();
         outage.update(cluster, now, registry, |service| self.separated_clients(service));
-        let is_ongoing = outage.is_ongoing();
-        let is_holding = outage.age(now).is_some();
+        let phase = outage.phase();
         drop(outage);
-        registry.set_minority(is_minority);
-        // A minority cannot tell a dead HTTP client from one whose heartbeats reach other nodes.
-        if is_minority || is_ongoing && !registry.retained_for(now).is_zero() {
-            registry.retain_until(now + GRACE);
-        }
-        registry.expire_instances(now);
-        let held_back =
-            if is_holding { 0 } else { registry.sweep_orphans(now, &self.orphan_policy) };
+        let mut faults = self.faults.lock();
+        faults.advance(phase, is_ready, now);
+        // Work on a copy, because a large sweep takes long.
+        let history = faults.clone();
+        drop(faults);
+        registry.set_minority(cluster == ClusterState::Minority);
+        registry.expire_instances(now, &history);
+        let held_back = registry.sweep_orphans(now, &self.orphan_policy, &history);
         self.held_back.store(held_back, Ordering::Relaxed);
+        self.expire_disconnected(&history, now);
+        if cluster == ClusterState::Ready && phase == OutagePhase::None {
+            self.adopt_current_at(Some(now));
+        }
+    }
 
-        let pause_grace_until = self.pause_grace_until(now);
+    fn expire_disconnected(&self, faults: &FaultHistory, now: Instant) {
+        let registry = &self.registry;
+        let pause = self.recent_pause(now);
         self.disconnected.lock().retain(|service, clients| {
             let superseded = registry.superseded_clients(service);
             let mut replaced = None;
@@ -244,18 +314,17 @@ impl InstanceGrace {
                     let replaced = replaced.get_or_insert_with(|| {
                         with_live_successor(&registry.publishers(service), &superseded)
                     });
-                    it.until = it.until.min(now + RESYNC_GRACE);
-                    let is_kept = replaced.contains(&it.client) && now < it.until;
+                    let until = *it.superseded_at.get_or_insert(now) + RESYNC_GRACE;
+                    let is_kept = replaced.contains(&it.client)
+                        && now < until
+                        && !it.has_expired(faults, now);
                     if !is_kept {
                         registry.remove(service, &it.client, None, None, now);
                     }
                     return is_kept;
                 }
-                it.attribute_to_pause(pause_grace_until);
-                if it.is_separated && is_ongoing {
-                    it.until = it.until.max(now + it.grace);
-                }
-                let is_kept = now < it.until || it.is_separated && is_holding;
+                it.attribute_to(pause);
+                let is_kept = !it.has_expired(faults, now);
                 if !is_kept {
                     registry.remove(service, &it.client, None, Some(it.cause), now);
                 }

@@ -16,7 +16,13 @@ pub(super) enum SyncRequest {
     /// `Delta`. `beats` forwards the heartbeats that the sender received for the receiver's
     /// clients, each identified by the version of the client's record.
     #[serde(rename = "News")]
-    Changes { known: RecordVersion, beats: Vec<u64> },
+    Changes {
+        known: RecordVersion,
+        beats: Vec<u64>,
+        /// The sender, if it is a learner that forwards heartbeats. Absent in earlier releases.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        learner: Option<NodeId>,
+    },
     /// Like `Changes`, but returns immediately even without changes.
     Now { known: RecordVersion },
     /// Requests the receiver's copies of orphaned sets, whose owner is unreachable or has
@@ -46,8 +52,7 @@ pub(super) struct OrphanedSets {
     /// releases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) live: Vec<SetId>,
-    /// The milliseconds for which the responding node still removes no instance, because it has
-    /// been in a minority. Absent in earlier releases.
+    /// The rest of the grace period after an outage, in milliseconds. Only earlier releases read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retained_ms: Option<u64>,
     /// The milliseconds since the end of an outage, or 0 during it, if the responding node still
@@ -57,6 +62,13 @@ pub(super) struct OrphanedSets {
     /// Whether the responding node has just resumed from a pause. Absent in earlier releases.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) was_paused: bool,
+    /// The milliseconds since the responding node was last part of a working cluster, or the highest
+    /// value if it never was. Absent in earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) current_age_ms: Option<u64>,
+    /// The milliseconds since all nodes restarted, if the responding node knows of that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restart_age_ms: Option<u64>,
 }
 
 /// A failed exchange of instance records.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use quorate_core::naming::Registry;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
@@ -20,8 +20,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::DropGuard;
 
-use super::grace::{ClusterState, InstanceGrace, MAX_GRACE};
-use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
+use super::grace::{ClusterState, InstanceGrace};
+use super::hang_watch;
+use super::messages::{InstanceSyncError, SyncRequest};
+use super::orphan_exchange::OrphanExchange;
 use super::routes::{LONG_POLL_TIMEOUT, RESPONSE_SLACK, SyncRoutes};
 use crate::node::base_parts::NodeContext;
 use crate::node::clock::ClusterClock;
@@ -65,7 +67,7 @@ pub(crate) struct InstanceSync {
     pub(super) tasks: Arc<NodeTasks>,
     /// The directory of the instance cache file.
     pub(super) directory: PathBuf,
-    pub(crate) grace: InstanceGrace,
+    pub(crate) grace: Arc<InstanceGrace>,
     /// Whether the initial sync has finished or timed out.
     pub(super) initial_sync: watch::Sender<bool>,
     /// Whether this node has the instances of its peers and of their cache files, or has timed out.
@@ -84,6 +86,8 @@ pub(crate) struct InstanceSync {
 pub(crate) struct Availability {
     /// Whether this node knows a leader and has caught up.
     pub(crate) is_ready: bool,
+    /// Whether this node takes new clients, which it can without a leader by `ready_without_leader`.
+    pub(crate) takes_clients: bool,
     /// The state of the cluster, provided that this node reaches a majority.
     pub(crate) cluster: ClusterState,
 }
@@ -98,7 +102,7 @@ impl InstanceSync {
             clock: Arc::clone(&context.replica.clock),
             tasks: Arc::clone(&context.tasks),
             directory: settings.data_dir.clone(),
-            grace: InstanceGrace::new(Arc::clone(registry), settings.orphan_protect_percent),
+            grace: InstanceGrace::new(Arc::clone(registry), settings.orphan_protect_percent).into(),
             initial_sync: watch::Sender::new(false),
             is_synced: AtomicBool::new(false),
             orphans_from: Mutex::default(),
@@ -120,7 +124,7 @@ impl InstanceSync {
 
     /// Returns whether a recent pause of this process may cause clients to disconnect.
     pub(crate) fn was_paused(&self) -> bool {
-        !self.is_current() || self.grace.pause_grace_until(Instant::now()).is_some()
+        !self.is_current() || self.grace.was_paused(Instant::now())
     }
 
     /// Waits until the initial sync, and the catch-up after a pause, have finished, or until the
@@ -175,6 +179,7 @@ impl InstanceSync {
                 if !is_member {
                     self.routes.forget(*id);
                     self.timed_out.lock().remove(id);
+                    self.grace.forget_member(*id);
                     registry.mark_unreachable(*id, now);
                 }
                 is_member
@@ -182,7 +187,7 @@ impl InstanceSync {
             for id in members.keys().copied().filter(|id| *id != self.peers.id) {
                 sync_tasks.entry(id).or_insert_with(|| {
                     let name = format!("instance sync with {id:016x}");
-                    self.tasks.per_peer(&name, Arc::clone(&self), move |it| it.sync_with_peer(id))
+                    self.tasks.per_peer(&name, Arc::clone(&self), move |it| it.follow_peer(id))
                 });
             }
             let all: Vec<NodeId> = members.keys().copied().collect();
@@ -191,11 +196,11 @@ impl InstanceSync {
                 // The process was paused, and its clients may have sent their heartbeats to other
                 // nodes or moved there. Catch up with the peers before expiring any instance.
                 let paused_at = *self.last_check.borrow();
-                self.grace.resume(paused_at, now, self.catch_up_after_pause(&all).await);
-                registry.compensate_pause(paused_at.elapsed(), Instant::now());
+                let has_majority_run = self.catch_up_after_pause(&all, now - paused_at).await;
+                self.grace.resume(paused_at, now, has_majority_run);
             }
-            let Availability { is_ready, cluster } = availability();
-            self.grace.expire(self.cluster_state(cluster), now);
+            let Availability { is_ready, takes_clients, cluster } = availability();
+            self.grace.expire(self.cluster_state(cluster), takes_clients, now);
             self.last_check.send_replace(Instant::now());
             if self.is_synced.load(Ordering::Relaxed) {
                 continue;
@@ -226,12 +231,13 @@ impl InstanceSync {
         if *self.initial_sync.borrow() {
             return;
         }
-        // If peers kept running, the age of the cache file counts toward expiry.
-        let has_peer_orphans = !self.orphans_from.lock().is_empty();
-        if !has_peer_orphans {
-            self.grace.begin_outage();
+        // Without a peer that has been running, all nodes count as restarted.
+        if self.orphans_from.lock().is_empty() {
+            let now = Instant::now();
+            self.grace.begin_outage(now);
+            self.grace.set_restarted_at(Some(now));
         }
-        self.load(has_peer_orphans.then_some(MAX_GRACE)).await;
+        self.load().await;
         self.initial_sync.send_replace(true);
     }
 
@@ -239,7 +245,7 @@ impl InstanceSync {
     fn cluster_state(&self, reported: ClusterState) -> ClusterState {
         // A node that is still starting has not tried its peers yet.
         if !self.is_settled() {
-            return ClusterState::Unready;
+            return ClusterState::Unknown;
         }
         let (membership, live) = (self.peers.membership(), self.live_nodes());
         let reached = membership.voter_ids().filter(|id| live.contains(id)).count();
@@ -247,7 +253,7 @@ impl InstanceSync {
         if is_minority {
             ClusterState::Minority
         } else if reported == ClusterState::Ready && !self.is_synced.load(Ordering::Relaxed) {
-            ClusterState::Unready
+            ClusterState::Unknown
         } else {
             reported
         }
@@ -262,22 +268,20 @@ impl InstanceSync {
 
     /// Catches up after a pause. Retries failed peers, because the pause may have broken the
     /// connections. Returns whether a peer has kept running as part of a majority.
-    async fn catch_up_after_pause(&self, nodes: &[NodeId]) -> bool {
+    async fn catch_up_after_pause(&self, nodes: &[NodeId], paused_for: Duration) -> bool {
         let kept_running = async |id| {
             while !self.catch_up_with(id).await {
                 sleep(STARTUP_CHECK_INTERVAL).await;
             }
-            let peer = self.orphaned_sets(id).await;
-            peer.is_ok_and(|it| !it.was_paused && it.retained_ms.unwrap_or_default() == 0)
+            self.orphans().request(id).await.is_ok_and(|peer| peer.has_run_for(paused_for))
         };
         let others = nodes.iter().copied().filter(|id| *id != self.peers.id);
         let all = join_all(others.map(|id| timeout(CATCH_UP_TIMEOUT, kept_running(id))));
         all.await.contains(&Ok(true))
     }
 
-    async fn orphaned_sets(&self, id: NodeId) -> Result<OrphanedSets, InstanceSyncError> {
-        let request = SyncRequest::Orphans { own: self.registry.local_set() };
-        Ok(serde_json::from_slice(&self.routes.send(id, &request).await?)?)
+    fn orphans(&self) -> OrphanExchange<'_> {
+        OrphanExchange { registry: &self.registry, grace: &self.grace, routes: &self.routes }
     }
 
     /// Fetches a peer's latest changes. Returns whether this node's copy of the peer's records is
@@ -290,8 +294,14 @@ impl InstanceSync {
         Delta::decode(&payload).is_ok_and(|delta| registry.apply_delta(delta, Instant::now()))
     }
 
-    /// Syncs with one peer for as long as it is a member.
-    async fn sync_with_peer(self: Arc<Self>, id: NodeId) {
+    /// Follows one peer for as long as it is a member.
+    async fn follow_peer(self: Arc<Self>, id: NodeId) {
+        let is_reachable = || self.registry.is_reachable(id);
+        let watch = hang_watch::run(id, &self.peers, &self.grace, is_reachable);
+        join(self.sync_with_peer(id), watch).await;
+    }
+
+    async fn sync_with_peer(&self, id: NodeId) {
         let registry = &self.registry;
         let mut last_response = Instant::now();
         let (mut fetched_from, mut is_malformed) = (None, false);
@@ -353,9 +363,10 @@ impl InstanceSync {
         // Fetch the peer's orphaned sets at first contact, and after each outage or restart of the
         // peer, which may have sets that this node missed.
         if fetched_from.is_none_or(|fetched_from| fetched_from < known.set) {
-            let fetched = self.fetch_orphaned_sets(id).await;
+            let fetched = self.orphans().fetch(id, || !self.is_settled()).await;
             let is_starting = matches!(fetched, Ok(None));
             *fetched_from = fetched.ok().flatten();
+            self.orphans_from.lock().extend(fetched_from.map(|_| id));
             if is_starting && !self.is_synced.load(Ordering::Relaxed) {
                 // This node's readiness waits for the peer's cache, so a long poll would delay it.
                 sleep(STARTUP_CHECK_INTERVAL).await;
@@ -365,55 +376,10 @@ impl InstanceSync {
             }
         }
         let beats = self.registry.take_pending_heartbeats(known.set);
-        Ok(Delta::decode(&self.routes.send(id, &SyncRequest::Changes { known, beats }).await?)?)
-    }
-
-    /// Fetches the orphaned record sets that a peer has copies of, such as this node's set from
-    /// before its restart. Returns the ID of the peer's current set, or `None` if the peer has not
-    /// finished its initial sync and must be queried again.
-    async fn fetch_orphaned_sets(&self, id: NodeId) -> Result<Option<SetId>, InstanceSyncError> {
-        let OrphanedSets { own, is_settled, mut sets, live, retained_ms, outage_age_ms, .. } =
-            self.orphaned_sets(id).await?;
-        if !self.is_settled() {
-            let retained_for = Duration::from_millis(retained_ms.unwrap_or_default());
-            self.grace.adopt(
-                outage_age_ms.map(Duration::from_millis),
-                retained_for,
-                Instant::now(),
-            );
-        }
-        // The owner of a live set may have failed a moment ago, before this node could reach it.
-        let unreached = live.into_iter().filter(|set| !self.registry.is_reachable(set.node));
-        sets.extend(unreached.map(|set| (set, 0)));
-        // A client that moved has left one set and is in another, which was orphaned later. Fetch all
-        // sets before applying any, and apply the later one first.
-        sets.sort_by_key(|(_, orphaned_ms)| *orphaned_ms);
-        let mut parts = Vec::new();
-        for (set, orphaned_ms) in sets {
-            if !self.grace.keeps_orphan(Duration::from_millis(orphaned_ms), Instant::now()) {
-                // A minority kept this set, which the majority has already removed.
-                continue;
-            }
-            let since = Instant::now().checked_sub(Duration::from_millis(orphaned_ms));
-            let mut from = Some(0);
-            while let Some(since_version) = from {
-                let request = SyncRequest::Part { set, since: since_version };
-                let payload = self.routes.send(id, &request).await?;
-                if payload.is_empty() {
-                    break;
-                }
-                let payload = Delta::decode(&payload)?;
-                from = payload.upto();
-                parts.push((payload, since.unwrap_or_else(Instant::now)));
-            }
-        }
-        for (part, since) in parts {
-            self.registry.restore_orphaned(part, since);
-        }
-        if is_settled {
-            self.orphans_from.lock().insert(id);
-        }
-        Ok(is_settled.then_some(own))
+        let is_learner = || self.peers.membership().voter_ids().all(|it| it != self.peers.id);
+        let learner = (!beats.is_empty() && is_learner()).then_some(self.peers.id);
+        let request = SyncRequest::Changes { known, beats, learner };
+        Ok(Delta::decode(&self.routes.send(id, &request).await?)?)
     }
 
     /// Handles a peer's sync request.
@@ -421,30 +387,15 @@ impl InstanceSync {
         let request = serde_json::from_slice(request)?;
         let registry = &self.registry;
         let delta = match request {
-            SyncRequest::Changes { known, beats } => {
-                registry.apply_forwarded_heartbeats(known.set, &beats, Instant::now());
+            SyncRequest::Changes { known, beats, learner } => {
+                registry.apply_forwarded_heartbeats(known.set, &beats, learner, Instant::now());
                 registry.wait_for_delta(known, LONG_POLL_TIMEOUT).await
             }
             SyncRequest::Now { known } => registry.wait_for_delta(known, Duration::ZERO).await,
             SyncRequest::Orphans { own } => {
                 registry.observe_peer_set(own, Instant::now());
-                let ago = |since: Instant| since.elapsed().as_millis();
-                let ago = |since| u64::try_from(ago(since)).unwrap_or(u64::MAX);
-                let known = registry.peer_sets().into_iter();
-                let live = known.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect();
-                let sets = known.filter_map(|(set, since)| Some((set, ago(since?)))).collect();
-                let is_settled = *self.initial_sync.borrow();
-                let outage_age = self.grace.outage_age(Instant::now());
-                let orphaned = serde_json::to_vec(&OrphanedSets {
-                    own: registry.local_set(),
-                    is_settled,
-                    sets,
-                    live,
-                    retained_ms: registry.retained_for(Instant::now()).as_millis().try_into().ok(),
-                    outage_age_ms: outage_age.and_then(|age| age.as_millis().try_into().ok()),
-                    was_paused: self.was_paused(),
-                });
-                return Ok(Bytes::from(orphaned?));
+                let orphaned = self.orphans().describe(self.is_settled(), self.was_paused());
+                return Ok(serde_json::to_vec(&orphaned)?.into());
             }
             SyncRequest::Part { set, since } => registry.delta_since(set, since),
             SyncRequest::Relay { to, request } => {

@@ -63,16 +63,16 @@ impl PeerView {
 
     /// Returns whether clients have a node to register with.
     pub(super) fn availability(&self, readiness: &Readiness) -> Availability {
-        let cluster = match readiness.staleness() {
-            None if readiness.is_ready_for_clients() => ClusterState::Ready,
-            None | Some(Staleness::Isolated) => ClusterState::Unready,
-            Some(Staleness::Invalid) if self.ready_revision().is_none() => ClusterState::Rejecting,
-            // Another node is ready.
-            Some(Staleness::Invalid | Staleness::Leaderless | Staleness::Behind) => {
-                ClusterState::Ready
-            }
+        let is_ready = readiness.is_ready();
+        let takes_clients = readiness.is_ready_for_clients();
+        let cluster = if is_ready && takes_clients || self.ready_revision().is_some() {
+            ClusterState::Ready
+        } else if readiness.staleness() == Some(Staleness::Invalid) {
+            ClusterState::Rejecting
+        } else {
+            ClusterState::Unready
         };
-        Availability { is_ready: readiness.is_ready(), cluster }
+        Availability { is_ready, takes_clients, cluster }
     }
 
     /// Returns whether too few other voters can be running to commit a write without this node.

@@ -12,15 +12,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::naming::{ClientId, ServiceKey};
-use quorate_raft::node::{Node, Staleness};
+use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep};
 
 /// The error message of a request that a stale node rejects.
 pub(crate) const STALE: &str = "this node receives no updates from the cluster, try another node";
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Interval at which an isolated node renews its instances.
-const RENEW_INTERVAL: Duration = Duration::from_secs(4);
 /// Delay of a long poll's rejection, which keeps a stranded client from retrying in a tight loop.
 pub(crate) const POLL_THROTTLE: Duration = Duration::from_secs(1);
 /// Number of returns that shows a stranded client. Fewer occur by chance, because some SDKs pick a
@@ -107,42 +105,20 @@ impl HttpFailover {
         self.count_return(client, HEARTBEAT_RETURN) == ClientSearch::Stranded
     }
 
-    /// Renews this node's healthy HTTP instances, whose heartbeats may be going to the majority.
-    /// This node would otherwise list them as unhealthy. The instances of stranded clients time out
-    /// as usual.
-    fn renew_instances(&self, node: &Node) {
-        let registry = node.naming();
-        let local_set = registry.local_set();
-        for (client, set, service, instances) in registry.published(None) {
-            if set != local_set || !client.uses_heartbeats() {
-                continue;
-            }
-            let returns = self.clients.lock().get(&self.client_id((&service, &client))).copied();
-            let is_stranded = returns.is_some_and(|it| it.count >= STRANDED_RETURNS);
-            let is_owner = registry.owner_set(&service, &client) == Some(local_set);
-            if is_owner && !is_stranded && instances.iter().all(|it| it.healthy) {
-                registry.heartbeat(&service, &client, Instant::now());
-            }
-        }
-    }
-
     /// Sends the clients away when the node becomes stale, and again at each recheck.
     pub async fn run(self: Arc<Self>, node: Node) {
-        let (mut before, mut next_renewal) = (None, Instant::now());
-        let mut next_recheck = next_renewal;
+        let mut before = None;
+        let mut next_recheck = Instant::now();
         loop {
             sleep(CHECK_INTERVAL).await;
             let (staleness, now) = (node.staleness(), Instant::now());
             if staleness != before || now >= next_recheck {
-                (before, next_renewal, next_recheck) = (staleness, now, now + RECHECK_INTERVAL);
+                before = staleness;
+                next_recheck = now + RECHECK_INTERVAL;
                 *self.clients.lock() = HashMap::new();
                 if staleness.is_some() {
                     node.polls().interrupt();
                 }
-            }
-            if now >= next_renewal && staleness == Some(Staleness::Isolated) {
-                next_renewal = now + RENEW_INTERVAL;
-                self.renew_instances(&node);
             }
         }
     }

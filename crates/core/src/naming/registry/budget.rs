@@ -177,6 +177,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
+    use crate::naming::registry::silence::NoFaults;
     use crate::time::WallClock;
 
     const BUDGET: u64 = 1 << 20;
@@ -230,7 +231,7 @@ mod tests {
 
         // After a restart, the old records exist beside the new ones.
         let second = registry(2);
-        first.parts().into_iter().for_each(|it| second.restore_orphaned(it, Instant::now()));
+        assert!(first.parts().into_iter().all(|it| second.restore_orphaned(it, Instant::now())));
         assert!(leak(&second) < leaked + 40);
         assert!((0..820).all(|port| register(&second, "pay", "longer", port)));
     }
@@ -250,7 +251,7 @@ mod tests {
         assert!((5000..7000).contains(&(0..20_000).take_while(cycle).count()));
         assert!(register(&registry, "pay", "a", 1));
         deregister(&registry, "pay", "a", 1);
-        registry.expire_instances(Instant::now() + Duration::from_mins(2));
+        registry.expire_instances(Instant::now() + Duration::from_mins(2), &NoFaults);
         let budget = &registry.read().budget;
         assert_eq!(budget.charges, TenantUsage::default());
         assert!(budget.addresses.is_empty() && budget.namespaces.is_empty());

@@ -9,7 +9,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::node_records::{SetId, SyncState};
-use super::{RecordData, Registration, Registry, RegistryState};
+use super::silence::{HeartbeatSilence, HeartbeatTrail, SilenceRule};
+use super::{RecordData, RecordState, Registration, Registry, RegistryState};
 use crate::naming::change::ChangeCause;
 use crate::naming::instance::{Instance, InstanceAddress, Metadata};
 use crate::naming::key::{ClientId, ServiceKey};
@@ -22,7 +23,7 @@ const HEARTBEAT_INTERVAL_KEY: &str = "preserved.heart.beat.interval";
 /// Once the node that owns a client's registration has been unreachable this long, the node that
 /// receives the client's next heartbeat becomes the new owner.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(10);
-/// Time by which a due expiry check is postponed while instance expiry is disabled.
+/// Time by which a due expiry check is postponed while the instance must not be removed.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// The result of a heartbeat.
@@ -67,7 +68,7 @@ impl HeartbeatTimeouts {
 }
 
 /// Returns the delay from a record's last heartbeat to its next expiry check.
-pub(super) fn next_check_delay(timeouts: &[HeartbeatTimeouts]) -> Duration {
+fn next_check_delay(timeouts: &[HeartbeatTimeouts]) -> Duration {
     let delay = |timeouts: &HeartbeatTimeouts| match timeouts.is_healthy {
         true => timeouts.remove_after.min(timeouts.unhealthy_after),
         false => timeouts.remove_after,
@@ -101,6 +102,15 @@ fn apply_timeouts(
     is_changed.then_some(remaining)
 }
 
+impl RecordState {
+    fn renew(&mut self, now: Instant) {
+        let last = std::mem::replace(&mut self.last_heartbeat, now);
+        if let Some(trail) = &mut self.trail {
+            trail.record(last, now);
+        }
+    }
+}
+
 impl RegistryState {
     /// Returns an instance's effective metadata, including any override.
     fn metadata<'a>(&self, service: &ServiceKey, instance: &'a Instance) -> Cow<'a, Metadata> {
@@ -117,19 +127,47 @@ impl RegistryState {
         instances.iter().map(|it| HeartbeatTimeouts::new(it, &self.metadata(service, it))).collect()
     }
 
-    /// Returns the record with this version that this node owns, and the time of its last
-    /// heartbeat.
-    fn own_record(&mut self, version: u64) -> Option<(Arc<Registration>, &mut Instant)> {
-        let record = Arc::clone(self.sets.get(&self.local_set)?.get(version)?);
+    /// Returns the record with this version that this node owns.
+    fn own_record(&mut self, version: u64) -> Option<&mut RecordState> {
+        let record = self.sets.get(&self.local_set)?.get(version)?;
         let records = &mut self.services.get_mut(&record.service)?.records;
-        let state = records.get_mut(&(record.client.clone(), self.local_set))?;
-        Some((record, &mut state.last_heartbeat))
+        records.get_mut(&(record.client.clone(), self.local_set))
+    }
+
+    /// Schedules the first expiry check of a new record of this node, whose last heartbeat was at
+    /// `now`. Returns its trail, which continues that of the client's previous record.
+    pub(super) fn schedule_expiry(
+        &mut self,
+        service: &ServiceKey,
+        client: &ClientId,
+        instances: &[Instance],
+        version: u64,
+        now: Instant,
+    ) -> Box<HeartbeatTrail> {
+        let timeouts = self.timeouts(service, instances);
+        self.expiry_checks.push(Reverse((now + next_check_delay(&timeouts), version)));
+        let previous = self.record(service, client, self.local_set).map(|it| it.version);
+        let trail = previous.and_then(|version| self.own_record(version)).and_then(|previous| {
+            previous.renew(now);
+            previous.trail.take()
+        });
+        let mut trail = trail.unwrap_or_else(|| Box::new(HeartbeatTrail::new(now)));
+        trail.set_timeout(timeouts.iter().map(|it| it.unhealthy_after).min().unwrap_or_default());
+        trail
+    }
+
+    /// Records that the client of a record that this node owns also uses another node.
+    fn add_other_node(&mut self, version: u64, node: u64) {
+        if let Some(trail) = self.own_record(version).and_then(|it| it.trail.as_mut()) {
+            trail.add_node(node);
+        }
     }
 
     /// Records a heartbeat for a record that this node owns, and marks its instances as healthy.
     pub(super) fn record_heartbeat(&mut self, version: u64, now: Instant) {
-        let Some((record, last_heartbeat)) = self.own_record(version) else { return };
-        *last_heartbeat = now;
+        let Some(state) = self.own_record(version) else { return };
+        state.renew(now);
+        let record = Arc::clone(&state.record);
         let RecordData::Live(instances) = &record.data else { return };
         if instances.iter().all(|instance| instance.healthy) {
             return;
@@ -143,23 +181,23 @@ impl RegistryState {
 
     /// Marks as unhealthy or removes the instances of a record that this node owns, if their
     /// heartbeats timed out. Otherwise, schedules the next check.
-    fn check_expiry(&mut self, version: u64, now: Instant) {
-        let Some((record, last_heartbeat)) = self.own_record(version) else { return };
-        let (last_heartbeat, Registration { service, client, timestamp, data: published, .. }) =
-            (*last_heartbeat, &*record);
+    fn check_expiry(&mut self, version: u64, now: Instant, rule: &impl SilenceRule) {
+        let Some(state) = self.own_record(version) else { return };
+        let last_heartbeat = state.last_heartbeat;
+        let heartbeats = HeartbeatTrail::heartbeats(state.trail.as_deref(), last_heartbeat);
+        let HeartbeatSilence { time: idle, may_remove } = rule.of_heartbeats(heartbeats, now);
+        let record = Arc::clone(&state.record);
+        let Registration { service, client, timestamp, data: published, .. } = &*record;
         let RecordData::Live(instances) = published else { return };
         let mut timeouts = self.timeouts(service, instances);
-        let idle = now.saturating_duration_since(last_heartbeat);
-        if self.retains_all(now) {
-            // The heartbeats may be reaching other nodes, so only mark the instances as unhealthy.
+        if !may_remove {
             timeouts
                 .iter_mut()
                 .for_each(|it| it.remove_after = it.remove_after.max(idle + RECHECK_DELAY));
         }
         let Some(remaining) = apply_timeouts(instances, &timeouts, idle) else {
-            let next =
-                (last_heartbeat + next_check_delay(&timeouts)).max(now + Duration::from_millis(1));
-            self.expiry_checks.push(Reverse((next, version)));
+            let delay = next_check_delay(&timeouts).saturating_sub(idle);
+            self.expiry_checks.push(Reverse((now + delay.max(Duration::from_millis(1)), version)));
             return;
         };
         if self.newest(service, client).is_some_and(|(set, _)| set != self.local_set) {
@@ -268,9 +306,8 @@ impl Registry {
             let Some(record) = contents.record(service, &client, me) else { return };
             let RecordData::Live(instances) = record.data.clone() else { return };
             let (version, timestamp) = (record.version, record.timestamp);
-            if let Some((_, last_heartbeat)) = contents.own_record(version) {
+            if let Some(last_heartbeat) = contents.own_record(version).map(|it| it.last_heartbeat) {
                 // Writing a new record schedules a new check and cancels the old one.
-                let last_heartbeat = *last_heartbeat;
                 contents.write_own(
                     service,
                     &client,
@@ -290,14 +327,22 @@ impl Registry {
         self.state.write().pending_heartbeats.remove(&set).into_iter().flatten().collect()
     }
 
-    /// Applies heartbeats that another node forwarded for this node's records.
-    pub fn apply_forwarded_heartbeats(&self, set: SetId, versions: &[u64], now: Instant) {
-        if versions.is_empty() {
+    /// Applies heartbeats that another node forwarded for this node's records. `learner` is that
+    /// node's ID if it is a learner.
+    pub fn apply_forwarded_heartbeats(
+        &self,
+        set: SetId,
+        versions: &[u64],
+        learner: Option<u64>,
+        now: Instant,
+    ) {
+        if versions.is_empty() || set != self.local_set() {
             return;
         }
         self.write(|contents| {
-            if set == contents.local_set {
-                versions.iter().for_each(|version| contents.record_heartbeat(*version, now));
+            for version in versions.iter().copied() {
+                learner.into_iter().for_each(|node| contents.add_other_node(version, node));
+                contents.record_heartbeat(version, now);
             }
         });
     }
@@ -307,23 +352,9 @@ impl Registry {
         self.expires.store(expires, Ordering::Relaxed);
     }
 
-    /// Extends the heartbeat deadlines after this process was paused for `paused`. Heartbeats sent
-    /// during the pause may still be unread.
-    pub fn compensate_pause(&self, paused: Duration, now: Instant) {
-        let mut contents = self.state.write();
-        let me = contents.local_set;
-        for service in contents.services.values_mut() {
-            for ((_, set), state) in &mut service.records {
-                if *set == me && matches!(state.record.data, RecordData::Live(_)) {
-                    state.last_heartbeat = (state.last_heartbeat + paused).min(now);
-                }
-            }
-        }
-    }
-
     /// Marks or removes instances that missed their heartbeats, and purges old tombstones. Call it
     /// about once per second.
-    pub fn expire_instances(&self, now: Instant) {
+    pub fn expire_instances(&self, now: Instant, rule: &impl SilenceRule) {
         let expires = self.expires.load(Ordering::Relaxed);
         self.write(|contents| {
             while let Some(Reverse((at, version))) = contents.expiry_checks.peek().copied() {
@@ -332,7 +363,7 @@ impl Registry {
                 }
                 contents.expiry_checks.pop();
                 if expires {
-                    contents.check_expiry(version, now);
+                    contents.check_expiry(version, now, rule);
                 } else {
                     contents.expiry_checks.push(Reverse((now + RECHECK_DELAY, version)));
                 }
@@ -340,9 +371,9 @@ impl Registry {
             let me = contents.local_set;
             while let Some(version) = contents.sets.get(&me).and_then(|set| set.oldest_tombstone())
             {
-                let is_old = contents.own_record(version).is_none_or(|(_, deregistered_at)| {
-                    now >= *deregistered_at + TOMBSTONE_RETENTION
-                });
+                let is_old = contents
+                    .own_record(version)
+                    .is_none_or(|tombstone| now >= tombstone.last_heartbeat + TOMBSTONE_RETENTION);
                 if !is_old {
                     break;
                 }
@@ -361,12 +392,13 @@ impl RegistryState {
     /// Copies a client's registration into this node's own record set, with a newer timestamp. Used
     /// when the client sends a heartbeat here and its previous owner is unreachable.
     fn take_over(&mut self, service: &ServiceKey, client: &ClientId, now: Instant) {
-        let Some((_, record)) = self.newest(service, client) else { return };
+        let Some((set, record)) = self.newest(service, client) else { return };
         let RecordData::Live(instances) = &record.data else { return };
         let revived: Arc<[_]> =
             instances.iter().map(|it| Instance { healthy: true, ..it.clone() }).collect();
         let timestamp = record.timestamp + 1;
         self.journal_replacement(service, client, &revived, ChangeCause::HeartbeatResumed);
-        self.write_own(service, client, RecordData::Live(revived), timestamp, now);
+        let written = self.write_own(service, client, RecordData::Live(revived), timestamp, now);
+        self.add_other_node(written.version, set.node);
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use super::{RecordData, RecordVersion, Registration, Registry, RegistryState};
+use super::{RecordData, RecordState, RecordVersion, Registration, Registry, RegistryState};
 
 /// Maximum number of records per delta. That many typical records take about 500 KB.
 const MAX_DELTA_RECORDS: usize = 2000;
@@ -295,9 +295,22 @@ impl RegistryState {
         set.is_complete
     }
 
+    /// Applies a delta that does not come from the set's owner, unless the owner is reachable.
+    fn apply_orphaned(&mut self, delta: Delta, since: Instant) -> bool {
+        let id = delta.set;
+        if self.sets.contains_key(&id) && !self.is_orphaned(id) {
+            return false;
+        }
+        self.mark_live(id, since);
+        self.apply_delta(delta, since);
+        self.orphan_sets(&[id], since);
+        true
+    }
+
     fn apply_record(&mut self, id: SetId, record: &Arc<Registration>, now: Instant) {
         let Registration { service, client, timestamp: stamp, data: published, .. } = &**record;
-        let local_record = self.put(id, Arc::clone(record), now);
+        let local_record = self
+            .put(id, RecordState { record: Arc::clone(record), last_heartbeat: now, trail: None });
         // If the client registered again on another node, keep this node's record. The newer record
         // wins on every node that has it, but some peers may not have received it yet. This node's
         // record expires when its heartbeats stop.
@@ -376,26 +389,24 @@ impl Registry {
         })
     }
 
-    /// Applies a delta and marks its record set as orphaned. Does nothing if this node's copy of
-    /// the set is live or at least as new. Never shortens a grace period that has begun.
-    pub fn restore_orphaned(&self, delta: Delta, mut orphaned_since: Instant) {
+    /// Applies a delta and marks its record set as orphaned, unless this node's copy of the set is
+    /// live or at least as new. Never shortens a grace period that has begun. Returns whether the
+    /// delta was applied.
+    pub fn restore_orphaned(&self, delta: Delta, orphaned_since: Instant) -> bool {
         self.write(|contents| {
-            let id = delta.set;
-            if id == contents.local_set {
-                return;
-            }
-            if let Some(existing) = contents.sets.get(&id) {
-                let SyncState::Orphaned(since) = existing.sync_state else { return };
-                if delta.since == 0 && existing.version >= delta.version {
-                    return;
-                }
-                // The age of a cache file includes the time in which all nodes were down.
-                orphaned_since = orphaned_since.max(since);
-            }
-            contents.mark_live(id, orphaned_since);
-            contents.apply_delta(delta, orphaned_since);
-            contents.orphan_sets(&[id], orphaned_since);
-        });
+            let since = match contents.sets.get(&delta.set).map(|it| (it.sync_state, it.version)) {
+                Some((_, version)) if delta.since == 0 && version >= delta.version => return false,
+                Some((SyncState::Orphaned(since), _)) => orphaned_since.max(since),
+                Some((SyncState::Own | SyncState::Live, _)) | None => orphaned_since,
+            };
+            contents.apply_orphaned(delta, since)
+        })
+    }
+
+    /// Like [`Registry::restore_orphaned`], but replaces this node's copy of the set whatever its
+    /// version and age.
+    pub fn replace_orphaned(&self, delta: Delta, orphaned_since: Instant) -> bool {
+        self.write(|contents| contents.apply_orphaned(delta, orphaned_since))
     }
 
     /// Returns the version from which to request the next delta of a node's newest set.

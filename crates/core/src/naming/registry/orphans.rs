@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::liveness::HeartbeatTimeouts;
 use super::node_records::{NodeRecords, SetId, SyncState};
+use super::silence::{OrphanSilence, SilenceRule};
 use super::{RecordData, RecordState, Registration, Registry, RegistryState};
 use crate::naming::change::{ChangeCause, ChangeEffect};
 use crate::naming::instance::{Instance, InstanceAddress};
@@ -38,7 +39,7 @@ struct OrphanCounts {
     /// The number of instances retained by mass-removal protection.
     retained: usize,
     /// The shortest delete timeout among the remaining HTTP clients. The service is swept again
-    /// once the set has been orphaned for that long.
+    /// once they have been silent for that long.
     due: Option<Duration>,
 }
 
@@ -53,6 +54,8 @@ pub(super) struct SweepProgress {
     changed: BTreeSet<ServiceKey>,
     /// The services in `remaining`, ordered by [`OrphanCounts::due`].
     due: BTreeSet<(Duration, ServiceKey)>,
+    /// The services in `remaining` with retained instances, and the number of those instances.
+    retaining: BTreeSet<ServiceKey>,
     retained: usize,
 }
 
@@ -66,6 +69,7 @@ impl SweepProgress {
     fn remove(&mut self, service: &ServiceKey) {
         self.changed.remove(service);
         let Some(OrphanCounts { retained, due }) = self.remaining.remove(service) else { return };
+        self.retaining.remove(service);
         self.retained -= retained;
         if let Some(due) = due {
             self.due.remove(&(due, service.clone()));
@@ -73,17 +77,17 @@ impl SweepProgress {
     }
 
     fn insert(&mut self, service: ServiceKey, remaining: OrphanCounts) {
+        self.retaining.extend((remaining.retained > 0).then(|| service.clone()));
         self.retained += remaining.retained;
         self.due.extend(remaining.due.map(|due| (due, service.clone())));
         self.remaining.insert(service, remaining);
     }
 
     /// Returns a service to sweep again: one that changed, one whose delete timeout has passed or,
-    /// if `is_expired`, any that remains.
-    fn next(&self, orphaned_for: Duration, is_expired: bool) -> Option<ServiceKey> {
-        let due =
-            self.due.first().filter(|(due, _)| *due < orphaned_for).map(|(_, service)| service);
-        let expired = || self.remaining.keys().next().filter(|_| is_expired);
+    /// if `is_expired`, one with retained instances.
+    fn next(&self, silence: OrphanSilence, is_expired: bool) -> Option<ServiceKey> {
+        let due = self.due.first().filter(|(due, _)| *due < silence.heartbeats).map(|it| &it.1);
+        let expired = || self.retaining.first().filter(|_| is_expired);
         self.changed.first().or(due).or_else(expired).cloned()
     }
 }
@@ -92,11 +96,6 @@ impl RegistryState {
     pub(super) fn is_orphaned(&self, set: SetId) -> bool {
         let sync_state = self.sets.get(&set).map(|set| set.sync_state);
         matches!(sync_state, Some(SyncState::Orphaned(_)))
-    }
-
-    /// Returns whether instances are kept because this node is, or recently was, in a minority.
-    pub(super) fn retains_all(&self, now: Instant) -> bool {
-        self.retain_until.is_some_and(|until| now < until)
     }
 
     /// Changes the sync state of a record set. This can change which registration wins at any
@@ -111,12 +110,12 @@ impl RegistryState {
     }
 
     /// Sweeps one batch of an orphaned set. Returns true if work remains.
-    fn sweep_batch(&mut self, id: SetId, orphaned_for: Duration, policy: &OrphanPolicy) -> bool {
+    fn sweep_batch(&mut self, id: SetId, silence: OrphanSilence, policy: &OrphanPolicy) -> bool {
         // Stop if the set's owner became reachable again between two batches.
         if !self.is_orphaned(id) {
             return false;
         }
-        let is_expired = orphaned_for >= policy.max_retention;
+        let is_expired = silence.connections >= policy.max_retention;
         let mut sweep = self.sweeps.remove(&id).unwrap_or_default();
         let mut visited = 0;
         while visited < SWEEP_BATCH_RECORDS {
@@ -130,11 +129,12 @@ impl RegistryState {
                     }
                     record.service.clone()
                 }
-                None => match sweep.next(orphaned_for, is_expired) {
+                None => match sweep.next(silence, is_expired) {
                     Some(service) => service,
                     None => {
-                        let has_more = is_expired && self.drop_set_batch(id);
-                        if has_more || !is_expired {
+                        let is_over = is_expired && sweep.remaining.is_empty();
+                        let has_more = is_over && self.drop_set_batch(id);
+                        if has_more || !is_over {
                             self.sweeps.insert(id, sweep);
                         }
                         return has_more;
@@ -143,7 +143,7 @@ impl RegistryState {
             };
             sweep.remove(&service);
             visited += self.services.get(&service).map_or(0, |entry| entry.records.len());
-            if let Some(remaining) = self.sweep_service(&service, id, orphaned_for, policy) {
+            if let Some(remaining) = self.sweep_service(&service, id, silence, policy) {
                 sweep.insert(service, remaining);
             }
         }
@@ -156,7 +156,7 @@ impl RegistryState {
         &mut self,
         service: &ServiceKey,
         id: SetId,
-        orphaned_for: Duration,
+        silence: OrphanSilence,
         policy: &OrphanPolicy,
     ) -> Option<OrphanCounts> {
         let records = self.services.get(service)?.records.iter();
@@ -165,15 +165,15 @@ impl RegistryState {
         let live = set_records.filter(|record| matches!(record.data, RecordData::Live(_)));
         let (heartbeat_records, connection_records): (Vec<_>, Vec<_>) =
             live.cloned().partition(|record| record.client.uses_heartbeats());
-        let is_expired = orphaned_for >= policy.max_retention;
+        let is_expired = silence.connections >= policy.max_retention;
         let mut remaining = OrphanCounts::default();
         let mut expired = Vec::new();
         for record in heartbeat_records {
             // An HTTP client can send heartbeats to any node, so the loss of its owner node does
             // not explain missing ones. Its instances expire by their own delete timeout, without
             // mass-removal protection.
-            let timeout = self.max_delete_timeout(&record);
-            if is_expired || orphaned_for > timeout {
+            let timeout = self.max_delete_timeout(&record).min(policy.max_retention);
+            if silence.heartbeats > timeout {
                 expired.push(record);
             } else {
                 remaining.due = Some(remaining.due.map_or(timeout, |due| due.min(timeout)));
@@ -221,8 +221,8 @@ impl RegistryState {
         timeouts.iter().map(HeartbeatTimeouts::delete_timeout).max().unwrap_or_default()
     }
 
-    /// Drops one batch of records from a record set that has only tombstones left, or the set
-    /// itself once it is empty. Returns true if work remains.
+    /// Drops one batch of records from a record set that is no longer needed, or the set itself
+    /// once it is empty. Returns true if work remains.
     fn drop_set_batch(&mut self, id: SetId) -> bool {
         let rest = self.sets.get(&id).into_iter().flat_map(|set| set.all());
         let rest: Vec<u64> = rest.take(SWEEP_BATCH_RECORDS).map(|record| record.version).collect();
@@ -253,32 +253,26 @@ impl Registry {
         self.state.write().is_minority = is_minority;
     }
 
-    /// Removes no instance for lack of contact before this time.
-    pub fn retain_until(&self, until: Instant) {
-        let mut contents = self.state.write();
-        contents.retain_until = contents.retain_until.max(Some(until));
-    }
-
-    /// Returns the remaining time for which no instance is removed for lack of contact.
-    #[must_use]
-    pub fn retained_for(&self, now: Instant) -> Duration {
-        self.read().retain_until.map_or(Duration::ZERO, |it| it.saturating_duration_since(now))
+    /// Drops an orphaned set whose instances the cluster has already removed.
+    pub fn drop_orphaned(&self, id: SetId) {
+        while self.write(|contents| contents.is_orphaned(id) && contents.drop_set_batch(id)) {}
+        self.state.write().sweeps.remove(&id);
     }
 
     /// Removes expired orphaned instances. Returns the number that mass-removal protection retains.
-    pub fn sweep_orphans(&self, now: Instant, policy: &OrphanPolicy) -> usize {
-        if self.read().retains_all(now) {
-            return 0;
-        }
+    pub fn sweep_orphans(
+        &self,
+        now: Instant,
+        policy: &OrphanPolicy,
+        rule: &impl SilenceRule,
+    ) -> usize {
         let mut retained = 0;
         for (id, since) in self.peer_sets() {
-            let orphaned_for = since.map(|since| now.saturating_duration_since(since));
-            let Some(orphaned_for) =
-                orphaned_for.filter(|orphaned_for| *orphaned_for >= policy.grace)
-            else {
+            let silence = since.and_then(|since| rule.of_orphans(id, since, now));
+            let Some(silence) = silence.filter(|it| it.connections >= policy.grace) else {
                 continue;
             };
-            while self.write(|contents| contents.sweep_batch(id, orphaned_for, policy)) {}
+            while self.write(|contents| contents.sweep_batch(id, silence, policy)) {}
             retained += self.read().sweeps.get(&id).map_or(0, |sweep| sweep.retained);
         }
         retained

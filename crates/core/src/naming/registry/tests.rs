@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::liveness::HeartbeatResult;
 use super::node_records::Delta;
 use super::orphans::OrphanPolicy;
+use super::silence::NoFaults;
 use super::*;
 
 const ORPHAN_POLICY: OrphanPolicy = OrphanPolicy {
@@ -51,7 +52,7 @@ impl TestCluster {
     fn advance(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
-            self.nodes.iter().for_each(|node| node.expire_instances(self.now));
+            self.nodes.iter().for_each(|node| node.expire_instances(self.now, &NoFaults));
         }
     }
 
@@ -78,7 +79,7 @@ impl TestCluster {
     fn pull(&self, to: usize, from: usize) {
         let (to, from) = (&self.nodes[to], &self.nodes[from]);
         let me = from.local_set();
-        from.apply_forwarded_heartbeats(me, &to.take_pending_heartbeats(me), self.now);
+        from.apply_forwarded_heartbeats(me, &to.take_pending_heartbeats(me), None, self.now);
         for _ in 0..100 {
             let known = to.synced_version(me.node);
             let since = if known.set == me { known.version } else { 0 };
@@ -285,18 +286,6 @@ async fn registration_survives_earlier_deregistration_on_another_node() {
 }
 
 #[tokio::test]
-async fn process_pause_does_not_expire_instances() {
-    let mut cluster = TestCluster::new(1);
-    cluster.register(0, "s", 80);
-    cluster.now += Duration::from_secs(60);
-    cluster.nodes[0].compensate_pause(Duration::from_secs(60), cluster.now);
-    cluster.advance(1);
-    assert_eq!(cluster.visible_ports(0, "s"), [80]);
-    cluster.advance(31);
-    assert_eq!(cluster.visible_ports(0, "s"), [] as [i32; 0]);
-}
-
-#[tokio::test]
 async fn orphan_is_kept_until_its_own_delete_timeout() {
     let cluster = TestCluster::new(2);
     let slow = |seconds: u64| {
@@ -309,7 +298,11 @@ async fn orphan_is_kept_until_its_own_delete_timeout() {
     cluster.pull_all();
     cluster.nodes[1].mark_unreachable(1, cluster.now);
     for (seconds, want) in [(30, vec![80]), (40, vec![80]), (41, vec![])] {
-        cluster.nodes[1].sweep_orphans(cluster.now + Duration::from_secs(seconds), &ORPHAN_POLICY);
+        cluster.nodes[1].sweep_orphans(
+            cluster.now + Duration::from_secs(seconds),
+            &ORPHAN_POLICY,
+            &NoFaults,
+        );
         assert_eq!(cluster.visible_ports(1, "s"), want, "after {seconds} s");
     }
 }
@@ -326,7 +319,7 @@ async fn orphaned_connection_instances_are_retained_until_replaced() {
     cluster.pull_all();
     cluster.nodes[1].mark_unreachable(1, cluster.now);
     let at = |seconds| cluster.now + Duration::from_secs(seconds);
-    let sweep = |seconds| cluster.nodes[1].sweep_orphans(at(seconds), &ORPHAN_POLICY);
+    let sweep = |seconds| cluster.nodes[1].sweep_orphans(at(seconds), &ORPHAN_POLICY, &NoFaults);
     assert_eq!(
         (sweep(29), cluster.visible_ports(1, "one"), cluster.visible_ports(1, "two")),
         (0, vec![80], vec![80, 81, 82])
@@ -399,7 +392,7 @@ async fn orphan_does_not_reappear_after_tombstone_is_purged() {
     for _ in 0..100 {
         cluster.advance(1);
         assert_eq!(
-            cluster.nodes[1].sweep_orphans(cluster.now, &ORPHAN_POLICY),
+            cluster.nodes[1].sweep_orphans(cluster.now, &ORPHAN_POLICY, &NoFaults),
             0,
             "no instance is retained"
         );
@@ -448,7 +441,11 @@ async fn retained_orphans_are_swept_again_when_service_changes() {
     cluster.pull_all();
     cluster.nodes[1].mark_unreachable(1, cluster.now);
     let sweep = |seconds| {
-        cluster.nodes[1].sweep_orphans(cluster.now + Duration::from_secs(seconds), &ORPHAN_POLICY)
+        cluster.nodes[1].sweep_orphans(
+            cluster.now + Duration::from_secs(seconds),
+            &ORPHAN_POLICY,
+            &NoFaults,
+        )
     };
     assert_eq!(sweep(29), 0);
     assert_eq!((sweep(30), sweep(31)), (3000, 3000));

@@ -1,6 +1,6 @@
 //! Tests of the grace periods, on a simulated clock.
 
-use std::ops::Range;
+mod heartbeats;
 
 use quorate_core::time::WallClock;
 
@@ -13,8 +13,8 @@ fn service() -> ServiceKey {
     ServiceKey::new("public", "G", "s").unwrap()
 }
 
-fn register(registry: &Registry, connection: &str, port: u16) -> ClientId {
-    let instance = Instance {
+fn instance(port: u16) -> Instance {
+    Instance {
         ip: "127.0.0.1".into(),
         port,
         cluster: None,
@@ -23,9 +23,12 @@ fn register(registry: &Registry, connection: &str, port: u16) -> ClientId {
         healthy: true,
         metadata: Default::default(),
         id: Default::default(),
-    };
+    }
+}
+
+fn register(registry: &Registry, connection: &str, port: u16) -> ClientId {
     let client = ClientId::for_connection(&format!("{connection} {port}"));
-    registry.register(&service(), &client, [instance].into(), Instant::now());
+    registry.register(&service(), &client, [instance(port)].into(), Instant::now());
     client
 }
 
@@ -52,9 +55,20 @@ impl TestNode {
         let node = Self::new();
         for port in FLEET {
             let client = register(&node.0.registry, "old", port);
-            node.0.disconnect(&service(), &client, how, ChangeCause::ConnectionClosed, true);
+            node.disconnect(&client, how, Instant::now(), true);
         }
         node
+    }
+
+    fn disconnect(
+        &self,
+        client: &ClientId,
+        how: Disconnect,
+        last_request: Instant,
+        is_current: bool,
+    ) {
+        let cause = ChangeCause::ConnectionClosed;
+        self.0.disconnect(&service(), client, how, cause, last_request, is_current);
     }
 
     fn listed(&self) -> usize {
@@ -64,7 +78,7 @@ impl TestNode {
     async fn run(&self, cluster: ClusterState, seconds: u64) {
         for _ in 0..seconds {
             tokio::time::advance(Duration::from_secs(1)).await;
-            self.0.expire(cluster, Instant::now());
+            self.0.expire(cluster, cluster == Ready, Instant::now());
         }
     }
 
@@ -75,7 +89,7 @@ impl TestNode {
             for port in returning(second) {
                 register(&self.0.registry, &format!("new {second}"), port);
             }
-            self.0.expire(Ready, Instant::now());
+            self.0.expire(Ready, true, Instant::now());
             let instances = self.0.registry.view(&service()).instances;
             if instances.iter().all(|it| it.port != FLEET.end - 1) {
                 return second;
@@ -100,7 +114,9 @@ fn waves(count: u16, last: u16) -> impl Fn(u16) -> Range<u16> {
 
 #[tokio::test(start_paused = true)]
 async fn grace_period_counts_from_end_of_outage() {
-    for (outage, seconds) in [(Minority, 10), (Minority, 130), (Minority, 900), (Rejecting, 300)] {
+    for (outage, seconds) in
+        [(Minority, 10), (Minority, 130), (Minority, 900), (Rejecting, 300), (Unready, 11)]
+    {
         let moved = TestNode::with_disconnected(Disconnect::Moved);
         for (node, grace) in [(moved, 65), (TestNode::with_orphans(), 45)] {
             node.run(outage, seconds).await;
@@ -129,7 +145,7 @@ async fn other_registrations_do_not_extend_grace_period() {
     let schedules: [&dyn Fn(u16) -> Range<u16>; 3] = [&trickle, &same_addresses, &new_addresses];
     for schedule in schedules {
         let node = TestNode::with_orphans();
-        node.0.begin_outage();
+        node.0.begin_outage(Instant::now());
         assert_eq!(node.removal_second(schedule).await, 45);
     }
 }
@@ -161,19 +177,46 @@ async fn starting_node_continues_outage_of_its_peer() {
     for (age, expected) in [(0, 45), (10, 35), (100, 15)] {
         let node = TestNode::with_orphans();
         tokio::time::advance(Duration::from_secs(600)).await;
-        node.0.adopt(Some(Duration::from_secs(age)), Duration::ZERO, Instant::now());
+        node.0.adopt_outage(Some(Duration::from_secs(age)), Instant::now());
         assert_eq!(node.removal_second(nobody).await, expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn heartbeats_expire_as_usual_if_peer_retains_none() {
+async fn repeated_elections_are_no_outage() {
+    let node = TestNode::with_orphans();
+    for _ in 0..4 {
+        node.run(Unready, 9).await;
+        node.run(Ready, 1).await;
+    }
+    assert_eq!(node.removal_second(nobody).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_outages_keep_instances_for_three_available_minutes() {
+    for node in [TestNode::with_orphans(), TestNode::with_disconnected(Disconnect::Moved)] {
+        // The check that ends an outage does not count as available time.
+        for _ in 0..5 {
+            node.run(Minority, 20).await;
+            node.run(Ready, 31).await;
+        }
+        node.run(Minority, 20).await;
+        assert_eq!(node.removal_second(nobody).await, 30);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_pauses_do_not_extend_grace_period() {
     let node = TestNode::new();
-    let check_began = Instant::now();
-    tokio::time::advance(Duration::from_millis(1)).await;
-    node.0.adopt(Some(Duration::ZERO), Duration::ZERO, Instant::now());
-    node.0.expire(Unready, check_began);
-    assert_eq!(node.0.registry.retained_for(Instant::now()), Duration::ZERO);
+    let client = register(&node.0.registry, "old", FLEET.end - 1);
+    node.disconnect(&client, Disconnect::Closed, Instant::now(), false);
+    for _ in 0..2 {
+        let paused_at = Instant::now();
+        tokio::time::advance(Duration::from_secs(4)).await;
+        node.0.resume(paused_at, Instant::now(), true);
+        node.run(Ready, 16).await;
+    }
+    assert_eq!(node.removal_second(nobody).await, 5);
 }
 
 #[tokio::test(start_paused = true)]
@@ -183,9 +226,25 @@ async fn pause_counts_only_if_majority_kept_running() {
         let client = register(&node.0.registry, "old", FLEET.end - 1);
         let paused_at = Instant::now();
         tokio::time::advance(Duration::from_secs(50)).await;
-        let cause = ChangeCause::ConnectionClosed;
-        node.0.disconnect(&service(), &client, Disconnect::Closed, cause, false);
+        node.disconnect(&client, Disconnect::Closed, Instant::now(), false);
         node.0.resume(paused_at, Instant::now(), has_majority_run);
+        assert_eq!(node.removal_second(nobody).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_given_up_in_pause_gets_grace_period_when_closed_after_outage() {
+    for (has_majority_run, is_used, expected) in
+        [(false, false, 36), (false, true, 0), (true, false, 0)]
+    {
+        let node = TestNode::new();
+        let client = register(&node.0.registry, "old", FLEET.end - 1);
+        let resumed = Instant::now();
+        node.0.resume(resumed, resumed, has_majority_run);
+        node.run(Minority, 100).await;
+        node.run(Ready, 10).await;
+        let last_request = if is_used { Instant::now() } else { resumed };
+        node.disconnect(&client, Disconnect::Closed, last_request, true);
         assert_eq!(node.removal_second(nobody).await, expected);
     }
 }

@@ -128,6 +128,9 @@ pub(super) struct Connection {
     pub(super) next_hint: AtomicU64,
     /// Time of the last activity, in milliseconds after `opened_at`.
     active_ms: AtomicU64,
+    /// The same for the last request, which unlike the reply to a push shows that the client uses
+    /// this connection.
+    request_ms: AtomicU64,
     /// The time at which a partly received message began (this field), and the time at which
     /// sending a response stalled (the next field). Both are in milliseconds after `opened_at`, and
     /// 0 if there is no such message or response.
@@ -171,6 +174,7 @@ impl Connection {
             close_reason: OnceLock::new(),
             next_hint: AtomicU64::new(0),
             active_ms: AtomicU64::new(0),
+            request_ms: AtomicU64::new(0),
             incomplete_since_ms: AtomicU64::new(0),
             stalled_since_ms: AtomicU64::new(0),
             streams: AtomicU32::new(0),
@@ -257,6 +261,16 @@ impl Connection {
     pub(super) fn touch(&self) {
         let now = u64::try_from(self.opened_at.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.active_ms.fetch_max(now, Ordering::Relaxed);
+    }
+
+    /// Records a request from the client.
+    pub(super) fn record_request(&self) {
+        self.touch();
+        self.request_ms.store(self.active_ms.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    pub(super) fn last_request(&self) -> Instant {
+        self.opened_at + Duration::from_millis(self.request_ms.load(Ordering::Relaxed))
     }
 
     /// Updates the timestamps that [`Self::is_stalled_for`] checks. `incomplete_since` is when a

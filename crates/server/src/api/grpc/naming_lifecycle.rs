@@ -92,7 +92,7 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     };
     // If this node is shutting down, leave the instances registered. The other nodes remove them.
     for service in services.published.iter().filter(|_| !server.app.naming.is_stopping()) {
-        node.end_registration(service, client, how, cause);
+        node.end_registration(service, client, how, cause, connection.last_request());
     }
     for service in services.subscribed.keys() {
         server.app.naming.subscriptions.unsubscribe(service, &connection.id);

@@ -188,7 +188,7 @@ pub(super) async fn handle_unary(
     }
     if name == "ServerCheckRequest" {
         // Count this request as activity, because one Rust SDK uses it as its only heartbeat.
-        connection.touch();
+        connection.record_request();
         let object = JsonObject::response(&Ok(()))
             .text("connectionId", &connection.id)
             .flag("supportAbilityNegotiation", true);
@@ -242,7 +242,7 @@ pub(super) async fn handle_unary(
     let parsed = off_thread(body.len() > LARGE_BYTES, move || JsonFields::parse(&body)).await;
     match parsed.unwrap_or(Err(JsonError::Malformed)) {
         Ok(fields) => {
-            connection.touch();
+            connection.record_request();
             if is_counted && let Err(rejection) = identify(context, kind, &fields) {
                 return rejection.error_response();
             }

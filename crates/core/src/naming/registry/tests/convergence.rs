@@ -49,7 +49,7 @@ proptest! {
         cluster.pull_all();
         let now = cluster.now + Duration::from_secs(200);
         for node in &cluster.nodes {
-            node.sweep_orphans(now, &ORPHAN_POLICY);
+            node.sweep_orphans(now, &ORPHAN_POLICY, &NoFaults);
         }
         prop_assert_eq!(cluster.visible_ports(0, "s"), cluster.visible_ports(1, "s"));
         prop_assert_eq!(cluster.visible_ports(1, "s"), cluster.visible_ports(2, "s"));

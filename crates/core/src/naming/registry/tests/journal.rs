@@ -66,7 +66,11 @@ async fn lost_node_removes_only_clients_that_did_not_move() {
     cluster.connect(1, "new", &[81]);
     assert_eq!(cluster.changes().len(), 2);
     cluster.nodes[1].mark_unreachable(1, cluster.now);
-    cluster.nodes[1].sweep_orphans(cluster.now + ORPHAN_POLICY.max_retention, &ORPHAN_POLICY);
+    cluster.nodes[1].sweep_orphans(
+        cluster.now + ORPHAN_POLICY.max_retention,
+        &ORPHAN_POLICY,
+        &NoFaults,
+    );
     assert_eq!(cluster.changes(), [(80, Removed, NodeLost)]);
 }
 

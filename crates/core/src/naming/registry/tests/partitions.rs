@@ -20,26 +20,8 @@ fn isolated_node() -> TestCluster {
 async fn protection_counts_all_unreachable_nodes_together() {
     let mut cluster = isolated_node();
     cluster.advance(60);
-    assert_eq!(cluster.nodes[0].sweep_orphans(cluster.now, &ORPHAN_POLICY), 2);
+    assert_eq!(cluster.nodes[0].sweep_orphans(cluster.now, &ORPHAN_POLICY, &NoFaults), 2);
     assert_eq!(cluster.visible_ports(0, "s"), [1, 2, 3]);
-}
-
-#[tokio::test]
-async fn minority_removes_no_instance_until_grace_period_after_it_ends() {
-    let mut cluster = isolated_node();
-    let mut run = |seconds, is_minority| {
-        for _ in 0..seconds {
-            if is_minority {
-                cluster.nodes[0].retain_until(cluster.now + ORPHAN_POLICY.grace);
-            }
-            cluster.advance(1);
-            cluster.nodes[0].sweep_orphans(cluster.now, &ORPHAN_POLICY);
-        }
-        (cluster.visible_ports(0, "s"), cluster.visible_ports(0, "http"))
-    };
-    assert_eq!(run(600, true), (vec![1, 2, 3], vec![-80, 81]));
-    assert_eq!(run(20, false), (vec![1, 2, 3], vec![-80, 81]));
-    assert_eq!(run(20, false), (vec![1], vec![]));
 }
 
 #[tokio::test]
@@ -52,8 +34,8 @@ async fn newer_copy_from_old_cache_file_keeps_grace_period() {
         restarted.restore_orphaned(owner.delta_since(owner.local_set(), 0).unwrap(), since);
     }
     let (end, second) = (restart + ORPHAN_POLICY.grace, Duration::from_secs(1));
-    restarted.sweep_orphans(end - second, &ORPHAN_POLICY);
+    restarted.sweep_orphans(end - second, &ORPHAN_POLICY, &NoFaults);
     assert_eq!(cluster.visible_ports(1, "s"), [80, 81]);
-    restarted.sweep_orphans(end + second, &ORPHAN_POLICY);
+    restarted.sweep_orphans(end + second, &ORPHAN_POLICY, &NoFaults);
     assert!(cluster.visible_ports(1, "s").is_empty());
 }

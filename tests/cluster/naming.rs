@@ -1,5 +1,6 @@
 //! Tests of service discovery over HTTP, gRPC, UDP and DNS.
 
+mod batches;
 pub(crate) mod dns;
 mod draining;
 mod http_instances;

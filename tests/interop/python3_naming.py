@@ -172,6 +172,8 @@ async def main(nodes):
         await await_value(other, "batch", "1=a 2=a 3=a")
         assert_equal(True, await client.batch_deregister_instances(of(2)))
         await await_value(other, "batch", "1=a 3=a")
+        await deregister(client, "batch", 1)
+        await await_value(other, "batch", "3=a")
 
     async def weights():
         await register(client, "weights", 1, weight=2.5)

@@ -167,6 +167,15 @@ async fn check_new_card_with_batch(cluster: &Cluster) {
         assert_eq!([&card["version"], &card["url"]], expected, "{query}");
     }
 
+    // A deregistration removes every transport at its address and port, and no other endpoint.
+    for port in [9003, 9001, 9001] {
+        let address = endpoint(port, "1");
+        assert!(java.change_endpoint("deregisterEndpoint", "modern", &address).await.is_success());
+    }
+    await_urls(cluster, "modern", &urls[..1]).await;
+    assert!(java.change_endpoint("deregisterEndpoint", "modern", &batch[2]).await.is_success());
+    await_urls(cluster, "modern", &[STORED_URL]).await;
+
     assert!(java.register_batch("modern", &json!([batch[0]])).await.is_success());
     await_urls(cluster, "modern", &urls[2..]).await;
 }

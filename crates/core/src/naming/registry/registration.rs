@@ -54,6 +54,47 @@ impl Registry {
         self.remove(service, client, address, Some(ChangeCause::Deregistered), now)
     }
 
+    /// Removes the instances at an IP address and port from a connection's batch, whatever their
+    /// cluster. Returns whether the connection still has instances.
+    pub fn deregister_from_batch(
+        &self,
+        service: &ServiceKey,
+        client: &ClientId,
+        address: &InstanceAddress,
+        now: Instant,
+    ) -> bool {
+        self.write(|state| {
+            let Some((_, Registration { data: RecordData::Live(batch), timestamp, .. })) =
+                state.newest(service, client)
+            else {
+                return false;
+            };
+            // The remaining instances keep their timestamp, so that they do not displace a newer
+            // registration by another client.
+            let timestamp = *timestamp;
+            let is_named = |it: &&Instance| it.ip == address.ip && it.port == address.port;
+            let removed: Box<[InstanceAddress]> =
+                batch.iter().filter(is_named).map(Instance::instance_address).collect();
+            if removed.is_empty() {
+                return true;
+            }
+            let rest: Vec<Instance> = batch.iter().filter(|it| !is_named(it)).cloned().collect();
+            state.journal_replacement(service, client, &rest, ChangeCause::Deregistered);
+            if rest.is_empty() {
+                state.write_own(service, client, RecordData::Tombstone(removed), timestamp, now);
+                return false;
+            }
+            state.write_own(service, client, RecordData::Live(rest.into()), timestamp, now);
+            // The client's previous connection, on a failed node, may still list the address. Only
+            // a tombstone overrides that, and it needs its own ID because a client has one record.
+            if removed.iter().any(|it| state.orphan_timestamp_at(service, it).is_some()) {
+                let id = ClientId::for_connection(&format!("{}#removed", client.as_str()));
+                state.write_own(service, &id, RecordData::Tombstone(removed), timestamp, now);
+            }
+            true
+        })
+    }
+
     /// Removes a client's instances by writing a tombstone. If this node knows no live record
     /// of the client, the tombstone covers `address`, the instance address in the request. That
     /// removes a registration that a failed node left behind, or that this node has not received

@@ -1,5 +1,6 @@
 //! Tests of several registries that exchange deltas without a network.
 
+mod batches;
 mod convergence;
 mod journal;
 mod partitions;

@@ -99,7 +99,7 @@ pub(super) async fn release(context: RequestContext<'_>, fields: &JsonFields) ->
 }
 
 /// Handles `AgentEndpointRequest`. A registration replaces the connection's endpoints of the
-/// version, and a deregistration removes all of them, as in Nacos.
+/// version. A deregistration keeps the endpoints of a batch that have another address or port.
 pub(super) async fn endpoint(context: RequestContext<'_>, fields: &JsonFields) -> HandlerOutput {
     let result = async {
         let name = authorize(context, fields, &required(fields, "agentName")?)?;
@@ -109,7 +109,11 @@ pub(super) async fn endpoint(context: RequestContext<'_>, fields: &JsonFields) -
         let kind = required(fields, "type")?;
         match kind.as_str() {
             REGISTER => register_endpoints(context, &name, service, instances).await?,
-            DEREGISTER => deregister_endpoints(context, &name, |it, _| *it == service).await,
+            DEREGISTER => {
+                let named = instances.first().ok_or_else(|| missing("endpoint"))?;
+                let address = named.instance_address();
+                deregister_endpoints(context, &name, &address, |it, _| *it == service).await;
+            }
             _ => return Err(invalid(format!("type must be {REGISTER} or {DEREGISTER}"))),
         }
         Ok(kind)

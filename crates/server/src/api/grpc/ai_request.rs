@@ -3,7 +3,7 @@
 
 use quorate_core::command::WriteSource;
 use quorate_core::key::NamespaceId;
-use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
+use quorate_core::naming::{Instance, InstanceAddress, ServiceKey};
 
 use super::connection_services::RegisteredEndpoints;
 use super::handler_context::{HandlerOutput, RequestContext};
@@ -13,7 +13,6 @@ use crate::api::params::NAMESPACE;
 use crate::auth::{AiName, Allowed, Write};
 use crate::codec::lenient_json::JsonFields;
 use crate::domain::ai::error::AiError;
-use crate::domain::discovery::instances::{self, StaleOverrides};
 
 impl From<AiError> for GrpcError {
     fn from(error: AiError) -> Self {
@@ -76,32 +75,32 @@ pub(super) async fn register_endpoints(
     Ok(())
 }
 
-/// Deregisters the connection's endpoints of a name from each service in which `select` matches one
-/// of them. It works even if the version has been deleted since the registration.
+/// Deregisters the connection's endpoint at `address` from each service in which `select` matches an
+/// endpoint of the name. It works even if the version has been deleted since the registration.
 pub(super) async fn deregister_endpoints(
     context: RequestContext<'_>,
     name: &Allowed<Write, AiName>,
+    address: &InstanceAddress,
     select: impl Fn(&ServiceKey, &Instance) -> bool,
 ) {
     let RequestContext { server, connection, caller: _ } = context;
-    let node = &server.app.node;
     let removed = connection.with_services(|services| {
-        let selected = services.endpoints.extract_if(|service, it| {
-            it.name == **name && it.instances.iter().any(|instance| select(service, instance))
+        let selected = services.endpoints.values().filter(|it| {
+            it.name == **name && it.instances.iter().any(|instance| select(&it.service, instance))
         });
+        let selected: Vec<_> = selected.map(|it| it.service.clone()).collect();
         let mut removed = Vec::new();
-        for (key, RegisteredEndpoints { service, .. }) in selected {
-            let overrides = StaleOverrides::dropped_by(node, &key, &connection.client, &[]);
-            let cause = Some(ChangeCause::Deregistered);
-            instances::deregister(node, &service, &connection.client, None, cause);
-            services.published.remove(&key);
-            connection.history.lock().deregister(&key);
-            removed.push((service, overrides));
+        for service in selected {
+            let overrides = naming::withdraw(server, connection, services, &service, address);
+            if !services.published.contains(&*service) {
+                services.endpoints.remove(&*service);
+            }
+            removed.extend(overrides.map(|it| (service, it)));
         }
         removed
     });
     let deadline = server.app.deadline();
     for (service, overrides) in removed.unwrap_or_default() {
-        overrides.remove(node, &service, deadline).await;
+        overrides.remove(&server.app.node, &service, deadline).await;
     }
 }

@@ -21,6 +21,9 @@ pub(super) struct RegisteredEndpoints {
 #[derive(Debug, Default)]
 pub(super) struct ConnectionServices {
     pub(super) published: HashSet<ServiceKey>,
+    /// The published services whose last registration had several instances. A service stays here
+    /// when one instance is left, so that a repeated deregistration does not remove that instance.
+    pub(super) batches: HashSet<ServiceKey>,
     /// The published services that hold endpoints. An MCP deregistration does not name its service.
     pub(super) endpoints: HashMap<ServiceKey, RegisteredEndpoints>,
     /// The subscribed services, each with its cluster filter.

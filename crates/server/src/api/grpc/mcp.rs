@@ -94,11 +94,11 @@ pub(super) async fn endpoint(context: RequestContext<'_>, fields: &JsonFields) -
                 register_endpoints(context, &name, service, Box::new([instance])).await?;
             }
             DEREGISTER => {
+                let address = instance.instance_address();
                 let is_it = |service: &ServiceKey, other: &Instance| {
-                    service.group() != AGENT_ENDPOINTS_GROUP
-                        && other.instance_address() == instance.instance_address()
+                    service.group() != AGENT_ENDPOINTS_GROUP && other.instance_address() == address
                 };
-                deregister_endpoints(context, &name, is_it).await;
+                deregister_endpoints(context, &name, &address, is_it).await;
             }
             _ => {
                 let text = format!("`type` must be {REGISTER} or {DEREGISTER}");

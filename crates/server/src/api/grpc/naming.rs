@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::Server;
 use super::connection::Connection;
+use super::connection_services::ConnectionServices;
 use super::handler_context::{HandlerOutput, RequestContext};
 use super::payload::{GrpcError, JsonObject, truncate};
 use super::read_source;
@@ -174,24 +175,50 @@ async fn deregister(
     address: &InstanceAddress,
 ) -> Result<(), GrpcError> {
     let (node, deadline) = (&server.app.node, server.app.deadline());
-    let last = StaleOverrides::for_addresses(node, key, std::slice::from_ref(address));
     let cause = ChangeCause::Deregistered;
-    let was_published = connection.with_services(|services| {
-        instances::deregister(node, key, &connection.client, Some(address), Some(cause));
-        services
-            .published
-            .take(&**key)
-            .inspect(|it| connection.history.lock().deregister(it))
-            .is_some()
+    let withdrawn = connection.with_services(|services| {
+        let overrides = withdraw(server, connection, services, key, address);
+        if overrides.is_none() {
+            // The client's previous connection may have left the instance on a failed node.
+            instances::deregister(node, key, &connection.client, Some(address), Some(cause));
+        }
+        overrides
     });
-    match was_published {
-        Some(true) => last.remove(node, key, deadline).await,
-        Some(false) => {
+    match withdrawn {
+        Some(Some(overrides)) => overrides.remove(node, key, deadline).await,
+        Some(None) => {
             instances::deregister_persistent_fallback(node, key, address, cause, deadline).await?
         }
         None => {}
     }
     Ok(())
+}
+
+/// Deregisters the instances of the connection's batch that are at `address`, or its single instance
+/// at any address, as Nacos does. Returns the overrides that may now be stale, or `None` if the
+/// connection does not publish the service.
+pub(super) fn withdraw(
+    server: &Server,
+    connection: &Connection,
+    services: &mut ConnectionServices,
+    key: &Allowed<Write, ServiceKey>,
+    address: &InstanceAddress,
+) -> Option<StaleOverrides> {
+    let (node, client) = (&server.app.node, &connection.client);
+    if !services.published.contains(&**key) {
+        return None;
+    }
+    // `StaleOverrides::remove` keeps the overrides of the instances that remain.
+    let overrides = StaleOverrides::dropped_by(node, key, client, &[]);
+    if !services.batches.contains(&**key) {
+        instances::deregister(node, key, client, Some(address), Some(ChangeCause::Deregistered));
+    } else if instances::deregister_from_batch(node, key, client, address) {
+        return Some(overrides);
+    }
+    services.published.remove(&**key);
+    services.batches.remove(&**key);
+    connection.history.lock().deregister(key);
+    Some(overrides)
 }
 
 /// Replaces the connection's instances of a service, deregistering those that are not listed. Holds
@@ -208,7 +235,13 @@ pub(super) async fn publish(
     let result = connection.with_services(|services| {
         // The Java SDK deregisters a batch by registering the rest of it.
         let is_empty = published.is_empty();
+        let is_batch = published.len() > 1;
         let is_recorded = instances::register(node, key, &connection.client, published)?;
+        if is_batch {
+            services.batches.insert(ServiceKey::clone(key));
+        } else {
+            services.batches.remove(&**key);
+        }
         if is_empty && services.published.contains(&**key) {
             connection.history.lock().deregister(key);
         } else if is_recorded {

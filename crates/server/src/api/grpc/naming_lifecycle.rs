@@ -42,7 +42,7 @@ pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Cal
             connection.force_reconnect();
             return;
         }
-        let ConnectionServices { published, subscribed, fresh, endpoints: _ } = services;
+        let ConnectionServices { published, subscribed, fresh, .. } = services;
         published.retain(|service| {
             let is_allowed = caller.is_still_registrable(service);
             if !is_allowed {

@@ -114,6 +114,17 @@ pub(crate) fn deregister(
     node.naming().remove(key, client, address, cause, Instant::now());
 }
 
+/// Deregisters the instances at an IP address and port from a connection's batch. Returns whether
+/// the connection still has instances.
+pub(crate) fn deregister_from_batch(
+    node: &Node,
+    key: &Allowed<Write, ServiceKey>,
+    client: &ClientId,
+    address: &InstanceAddress,
+) -> bool {
+    node.naming().deregister_from_batch(key, client, address, Instant::now())
+}
+
 /// Deregisters the instance at an address, even if it was just registered on another node. If no
 /// instance of the kind given by `is_ephemeral` exists, the other kind is tried. That is
 /// unambiguous, because a service has only one kind of instance.
@@ -189,11 +200,7 @@ pub(crate) async fn deregister_persistent_fallback(
 pub(crate) struct StaleOverrides(Vec<(KvKey, Revision)>);
 
 impl StaleOverrides {
-    pub(crate) fn for_addresses(
-        node: &Node,
-        key: &ServiceKey,
-        addresses: &[InstanceAddress],
-    ) -> Self {
+    fn for_addresses(node: &Node, key: &ServiceKey, addresses: &[InstanceAddress]) -> Self {
         Self(node.store().with_state(|state| {
             let cells = addresses
                 .iter()

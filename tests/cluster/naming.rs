@@ -5,6 +5,7 @@ pub(crate) mod dns;
 mod draining;
 mod http_instances;
 mod long_pause;
+mod metadata_edit;
 mod prometheus_sd;
 mod pushes;
 mod service_discovery;

@@ -9,7 +9,7 @@ use crate::harness::{Cluster, GrpcClient, Options, READY_TIMEOUT, wait_until};
 
 /// The time that a node waits for an unresponsive peer before it continues without it. A request that
 /// completes in less time has therefore reached all nodes.
-const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends an instance request for service `h` to a node, and returns the response body.
 pub(crate) async fn instance_request(

@@ -6,10 +6,11 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
 
+use super::instances::wait_for_registrations;
 use super::records::{self, InstanceOverride};
 use super::{NamingCode, NamingError, draining};
 use crate::auth::{Allowed, Write};
-use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::error::Subject;
 use crate::domain::operation::propose::update_kv;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
@@ -65,8 +66,7 @@ pub(crate) async fn change(
 ) -> Result<Revision, NamingError> {
     if find(node, key, addresses).is_err() {
         // The instances may have just been registered on another node, so catch up and look again.
-        node.catch_up_with_instances().await;
-        node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+        wait_for_registrations(node, deadline).await?;
     }
     let instances = find(node, key, addresses)?;
     let subject = Subject::Service(ServiceKey::clone(key));

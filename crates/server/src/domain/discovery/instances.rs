@@ -11,7 +11,7 @@ use quorate_core::naming::{
 };
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::InstanceLocation;
 use super::records::{self, InstanceOverride, Service, snapshot};
@@ -269,11 +269,19 @@ pub(crate) async fn catch_up(
     deadline: Instant,
 ) -> Result<(), OperationError> {
     if find(node, key, address).is_err() {
-        node.catch_up_with_instances().await;
-        if find(node, key, address).is_err() {
-            node.read_barrier(deadline).await.map_err(OperationError::Read)?;
-        }
+        wait_for_registrations(node, deadline).await?;
     }
+    Ok(())
+}
+
+/// Waits for the ephemeral and persistent instances that other nodes have accepted until now.
+pub(super) async fn wait_for_registrations(
+    node: &Node,
+    deadline: Instant,
+) -> Result<(), OperationError> {
+    node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    node.wait_for_instance_sync(deadline).await;
+    drop(timeout_at(deadline, node.catch_up_with_instances()).await);
     Ok(())
 }
 

@@ -1,10 +1,10 @@
 //! Edits the metadata of several instances of a service.
 
-use quorate_core::naming::{Instance, InstanceAddress, Metadata, ServiceKey};
+use quorate_core::naming::{InstanceAddress, Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::instances::update_override;
+use super::instances::{update_override, wait_for_registrations};
 use super::records::{self, InstanceOverride, snapshot};
 use super::{InstanceLocation, NamingError};
 use crate::auth::{Allowed, Write};
@@ -18,20 +18,25 @@ pub(crate) enum MetadataEdit {
     Remove,
 }
 
-/// Updates the override metadata of the named instances, or of all if `named` is empty. `initial`
-/// returns the initial override for an instance that has none. Returns the affected addresses and
-/// whether the instances are ephemeral.
+/// Updates the override metadata of the named instances, or of all if `named` is empty. Each keeps
+/// its weight and enabled state. Returns the affected addresses and whether the instances are
+/// ephemeral.
 pub(crate) async fn edit_metadata(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
     named: &[InstanceAddress],
     edit: MetadataEdit,
     metadata: &Metadata,
-    initial: fn(&Instance) -> InstanceOverride,
     deadline: Instant,
 ) -> Result<(Vec<InstanceAddress>, bool), NamingError> {
+    // Catch up even if every named instance is known. One may have just registered another weight,
+    // which an override with the old weight would hide.
+    wait_for_registrations(node, deadline).await?;
     let service = snapshot(node, key);
-    let all = service.instances.iter().map(|it| (it.instance_address(), initial(it)));
+    let all = service
+        .instances
+        .iter()
+        .map(|it| (it.instance_address(), InstanceOverride::neutral_for(it)));
     let selected: Vec<_> = all.filter(|it| named.is_empty() || named.contains(&it.0)).collect();
     if let MetadataEdit::Put { max } = edit {
         let state = node.store().snapshot();

@@ -252,26 +252,9 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
         MetadataEdit::Remove
     };
     let (node, deadline) = (&request.app.node, request.app.deadline());
-    // As in Nacos, the first override of an instance through v1 also sets its weight to 1 and
-    // enables it. See "Metadata resets" in docs/contributing/protocol-quirks.md.
-    let default_override: fn(&Instance) -> InstanceOverride = if request.is_v1() {
-        |_| InstanceOverride::default()
-    } else {
-        InstanceOverride::neutral_for
-    };
-
     request.note_operator(&key);
-    let edited = metadata_edit::edit_metadata(
-        node,
-        &key,
-        &addresses,
-        edit,
-        &metadata,
-        default_override,
-        deadline,
-    )
-    .await?;
-    let (locations, is_ephemeral) = edited;
+    let (locations, is_ephemeral) =
+        metadata_edit::edit_metadata(node, &key, &addresses, edit, &metadata, deadline).await?;
     let kind = if is_ephemeral { "ephemeral" } else { "persist" };
     let updated =
         locations.iter().map(|it| format!("{}:{}:unknown:{}:{kind}", it.ip, it.port, it.cluster));

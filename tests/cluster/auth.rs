@@ -4,7 +4,7 @@ mod access_changes;
 mod audit;
 mod authorization;
 mod cli_input;
-mod clocks;
+pub(crate) mod clocks;
 mod console_session;
 mod denials;
 pub(crate) mod fixture;

@@ -1,6 +1,7 @@
 //! Tests of service discovery over HTTP, gRPC, UDP and DNS.
 
 mod batches;
+mod clock_set_back;
 pub(crate) mod dns;
 mod draining;
 mod http_instances;

@@ -31,7 +31,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 "#;
 
 /// Starts a cluster with the shim. Also returns the directory for [`set_clock`].
-async fn with_shim(count: usize) -> (AuthCluster, PathBuf) {
+pub(crate) async fn with_shim(count: usize) -> (AuthCluster, PathBuf) {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().to_owned();
     fs::write(dir.join("shim.c"), SHIM).unwrap();
@@ -72,7 +72,7 @@ async fn leader(auth: &AuthCluster) -> usize {
     .await
 }
 
-fn set_clock(dir: &Path, node: usize, offset: i64) {
+pub(crate) fn set_clock(dir: &Path, node: usize, offset: i64) {
     std::os::unix::fs::symlink(offset.to_string(), dir.join("next")).unwrap();
     fs::rename(dir.join("next"), dir.join(node.to_string())).unwrap();
 }

@@ -7,10 +7,12 @@
 //! and expiry, and [`orphans`] handles the records of unreachable nodes. Both leave it to a
 //! [`silence`] rule how long a client has been silent. [`journal`] records each change with its cause,
 //! and [`budget`] limits the memory. [`lost_addresses`] counts the clients that return after an outage.
+//! [`list_time`] orders the instance lists that clients receive.
 
 mod budget;
 mod codec;
 pub mod journal;
+mod list_time;
 pub mod liveness;
 pub mod lost_addresses;
 pub mod node_records;
@@ -23,7 +25,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
@@ -32,6 +34,7 @@ use tokio::time::Instant;
 
 use self::budget::RegistryBudget;
 use self::journal::{InstanceJournal, SuspectQueue, Suspicion};
+use self::list_time::{ListTime, SharedListTimes};
 use self::node_records::{NodeRecords, SetId, SyncState};
 use self::orphans::SweepProgress;
 use self::silence::HeartbeatTrail;
@@ -94,9 +97,7 @@ struct ServiceRecords {
     records: BTreeMap<(ClientId, SetId), RecordState>,
     /// The value of this node's change counter at the service's last change.
     changed: u64,
-    /// The lower bound for `lastRefTime`, the timestamp by which clients order instance lists. It
-    /// exceeds every value that was returned before the last change.
-    refreshed_ms: u64,
+    list_time: ListTime,
     /// Whether the service was deleted. Its remaining tombstones then no longer make it visible. A
     /// new registration clears the flag.
     is_removed: bool,
@@ -111,9 +112,8 @@ impl ServiceRecords {
     }
 
     fn mark_changed(&mut self, number: u64, now_ms: u64) {
-        // Clients ignore an instance list whose `lastRefTime` is not higher than that of the list
-        // that they have. That list may date from this same millisecond, so add 1.
-        (self.changed, self.refreshed_ms) = (number, now_ms.max(self.refreshed_ms) + 1);
+        self.changed = number;
+        self.list_time.advance(now_ms);
     }
 }
 
@@ -133,13 +133,14 @@ struct RegistryState {
     /// Whether this node reaches no majority of the voters.
     is_minority: bool,
     wall_ms: WallClock,
-    /// The hybrid logical clock: the highest timestamp issued here or seen in a delta, in
-    /// microseconds.
-    clock_us: u64,
+    /// The hybrid logical clock: the highest time read or issued here or seen in a delta, in
+    /// microseconds. It is atomic because readers advance it under the read lock.
+    clock_us: AtomicU64,
     changes: u64,
     /// The change number reported for services without records: that of the last change to any of
     /// them.
     last_absent_change: u64,
+    absent_list_times: SharedListTimes,
     /// The services that changed since the last call to [`Registry::changed`].
     dirty: ChangedServices,
     override_lookup: Option<OverrideLookup>,
@@ -193,16 +194,17 @@ pub struct RecordVersion {
 
 impl RegistryState {
     /// Returns the Unix time in microseconds: the later of this node's wall clock and the highest
-    /// timestamp seen, including those in other nodes' deltas.
+    /// timestamp seen, including those in other nodes' deltas. It never decreases.
     fn now_us(&self) -> u64 {
-        self.wall_ms.read().saturating_mul(1000).max(self.clock_us)
+        let wall_us = self.wall_ms.read().saturating_mul(1000);
+        self.clock_us.fetch_max(wall_us, Ordering::Relaxed).max(wall_us)
     }
 
     /// Returns a strictly increasing timestamp, so that a later registration wins regardless of
     /// which node received it.
     fn timestamp(&mut self) -> u64 {
-        self.clock_us = self.now_us().max(self.clock_us + 1);
-        self.clock_us
+        *self.clock_us.get_mut() += 1;
+        self.now_us()
     }
 
     /// Records that the view of a service changed.
@@ -211,7 +213,10 @@ impl RegistryState {
         let (changed, now_ms) = (self.changes, self.now_us() / 1000);
         match self.services.get_mut(key) {
             Some(service) => service.mark_changed(changed, now_ms),
-            None => self.last_absent_change = changed,
+            None => {
+                self.last_absent_change = changed;
+                self.absent_list_times.advance(key, now_ms);
+            }
         }
         self.mark_dirty(key.clone());
     }
@@ -266,7 +271,10 @@ impl RegistryState {
             matches!(&record.data, RecordData::Tombstone(addresses) if !addresses.is_empty());
         let (service, record_key) = (record.service.clone(), (record.client.clone(), id));
         self.changes += 1;
-        let existing = self.services.entry(service.clone()).or_default();
+        let existing = self.services.entry(service.clone()).or_insert_with(|| ServiceRecords {
+            list_time: self.absent_list_times.get(&service),
+            ..ServiceRecords::default()
+        });
         existing.mark_changed(self.changes, now_ms);
         existing.is_removed &= !matches!(record.data, RecordData::Live(_));
         let local_record = if id == local_set {
@@ -306,6 +314,7 @@ impl RegistryState {
         }
         let is_empty = existing.records.is_empty();
         if is_empty {
+            self.absent_list_times.insert(service, existing.list_time);
             self.services.remove(service);
         }
         if is_empty || matches!(data, RecordData::Live(_)) {
@@ -341,9 +350,10 @@ impl Registry {
             sweeps: BTreeMap::new(),
             is_minority: false,
             wall_ms,
-            clock_us: 0,
+            clock_us: AtomicU64::new(0),
             changes: 0,
             last_absent_change: 0,
+            absent_list_times: SharedListTimes::default(),
             dirty: ChangedServices::default(),
             override_lookup: None,
             journal: InstanceJournal::default(),
@@ -413,6 +423,7 @@ impl Registry {
             state.sweeps.clear();
             state.last_absent_change = state.changes;
             let now_ms = state.now_us() / 1000;
+            state.absent_list_times.advance_all(now_ms);
             state
                 .services
                 .values_mut()

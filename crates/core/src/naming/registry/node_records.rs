@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -251,7 +252,7 @@ impl RegistryState {
 
     fn apply_delta(&mut self, delta: Delta, now: Instant) -> bool {
         let Delta { set: id, since, upto, version: _, purged, records, digest, clock_us } = delta;
-        self.clock_us = self.clock_us.max(clock_us);
+        self.clock_us.fetch_max(clock_us, Ordering::Relaxed);
         if id == self.local_set {
             return false;
         }

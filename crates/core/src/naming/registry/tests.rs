@@ -3,6 +3,7 @@
 mod batches;
 mod convergence;
 mod journal;
+mod list_time;
 mod partitions;
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -14,7 +14,7 @@ pub struct ServiceView {
     /// The sequence number of the service's last change on this node.
     pub changed: u64,
     /// The timestamp by which clients order instance lists (Nacos's `lastRefTime`): the current
-    /// Unix time in milliseconds, adjusted to increase with each change.
+    /// Unix time in milliseconds, adjusted to increase with each change, even if the date goes back.
     pub refreshed_ms: u64,
     /// Whether the service has any record, including tombstones, and was not deleted.
     pub is_known: bool,
@@ -101,6 +101,16 @@ impl RegistryState {
         addresses
     }
 
+    /// Returns the [`ServiceView::refreshed_ms`] of a service.
+    fn refreshed_ms(&self, service: &ServiceKey) -> u64 {
+        let own = self.services.get(service).map(|current| current.list_time);
+        own.unwrap_or_else(|| self.absent_list_times.get(service)).read(self.now_us() / 1000)
+    }
+
+    fn last_change(&self, service: &ServiceKey) -> u64 {
+        self.services.get(service).map_or(self.last_absent_change, |current| current.changed)
+    }
+
     /// Returns the record set of each of a service's instances.
     pub(super) fn instance_sets(&self, service: &ServiceKey) -> Vec<SetId> {
         self.addresses(service).into_values().map(|(_, _, set, _)| set).collect()
@@ -112,8 +122,8 @@ impl Registry {
     #[must_use]
     pub fn view(&self, service: &ServiceKey) -> ServiceView {
         let contents = self.read();
+        let refreshed_ms = contents.refreshed_ms(service);
         let Some(current) = contents.services.get(service) else {
-            let refreshed_ms = contents.now_us() / 1000;
             return ServiceView {
                 changed: contents.last_absent_change,
                 refreshed_ms,
@@ -122,7 +132,7 @@ impl Registry {
         };
         ServiceView {
             changed: current.changed,
-            refreshed_ms: current.refreshed_ms.max(contents.now_us() / 1000),
+            refreshed_ms,
             is_known: !current.is_deleted(),
             instances: contents
                 .addresses(service)
@@ -136,11 +146,7 @@ impl Registry {
     /// still valid.
     #[must_use]
     pub fn last_change(&self, service: &ServiceKey) -> u64 {
-        let contents = self.read();
-        contents
-            .services
-            .get(service)
-            .map_or(contents.last_absent_change, |service| service.changed)
+        self.read().last_change(service)
     }
 
     /// Returns the current [`ServiceView::refreshed_ms`] of a service, or `None` if its last change
@@ -148,11 +154,7 @@ impl Registry {
     #[must_use]
     pub fn refreshed_ms_if_unchanged(&self, service: &ServiceKey, changed: u64) -> Option<u64> {
         let contents = self.read();
-        let now_ms = contents.now_us() / 1000;
-        match contents.services.get(service) {
-            Some(current) => (current.changed == changed).then(|| current.refreshed_ms.max(now_ms)),
-            None => (contents.last_absent_change == changed).then_some(now_ms),
-        }
+        (contents.last_change(service) == changed).then(|| contents.refreshed_ms(service))
     }
 
     /// Returns the superseded clients of a service: those whose every instance address was later

@@ -31,6 +31,8 @@ pub(super) struct Cut {
 struct Latency {
     marker: &'static str,
     delay: Duration,
+    /// The increase for each occurrence of the marker, until `delay` is reached.
+    step: Duration,
 }
 
 #[derive(Clone)]
@@ -68,7 +70,7 @@ impl Link {
                 if let Some(latency) = self.latency.get()
                     && String::from_utf8_lossy(&bytes).contains(latency.marker)
                 {
-                    delay = latency.delay;
+                    delay = latency.delay.min(delay + latency.step);
                 }
                 queue.send((Instant::now() + delay, bytes)).await?;
             }
@@ -158,7 +160,13 @@ impl PeerLinks {
     /// Delays all further data on each connection to a node that carries `marker`. With a data ID, that
     /// delays replication but not heartbeats.
     pub(super) fn delay_after(&self, node: usize, marker: &'static str, delay: Duration) {
-        assert!(self.links[node].latency.set(Latency { marker, delay }).is_ok());
+        assert!(self.links[node].latency.set(Latency { marker, delay, step: delay }).is_ok());
+    }
+
+    /// Like [`Self::delay_after`], but in steps that are too small for a keepalive timeout.
+    pub(super) fn delay_gradually(&self, node: usize, marker: &'static str, delay: Duration) {
+        let step = Duration::from_millis(500);
+        assert!(self.links[node].latency.set(Latency { marker, delay, step }).is_ok());
     }
 
     /// Cuts the connections to a node after it has received this many more bytes.

@@ -153,9 +153,11 @@ impl CatchUp {
         loop {
             // After a pause of this process, a queued heartbeat can look like a recent contact.
             let was_paused = checked.elapsed() > interval + self.lease;
+            // With `ready_without_leader`, a lagging node is not stale and keeps its listeners.
+            let is_stale = self.readiness.may_miss_writes() && self.readiness.staleness().is_some();
             let is_following = self.readiness.has_caught_up()
                 && !self.readiness.is_leader()
-                && !self.readiness.may_miss_writes()
+                && !is_stale
                 && self.leadership.contact_age() < self.lease;
             if was_paused || !is_following {
                 return;

@@ -54,7 +54,7 @@ fn options() -> Options {
     Options::default().stable_leader().long_write_deadline()
 }
 
-async fn leader(auth: &AuthCluster) -> usize {
+pub(crate) async fn leader(auth: &AuthCluster) -> usize {
     wait_until("a leader", READY_TIMEOUT, async || {
         for (node, client) in auth.cluster.clients().iter().enumerate() {
             let path = format!(

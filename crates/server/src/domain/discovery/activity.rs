@@ -17,6 +17,8 @@ use crate::domain::applications::usage::{ClientRead, ReadProtocol, Usage};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
 use crate::platform::clock;
 
+/// Maximum time between a change and its arrival on this node.
+pub(super) const DETECTION_MS: u64 = 10_000;
 /// Time for which a client that polled over HTTP or DNS counts as a caller.
 const POLL_WINDOW_MS: u64 = 60_000;
 /// Time for which a service without instances or callers stays down.
@@ -71,7 +73,10 @@ impl ServiceActivity {
         outage: Option<Outage>,
     ) -> ServiceFacts<'a> {
         let (since_ms, cause) = outage.map_or((0, None), |it| (it.since_ms, it.cause));
-        let change = self.last_change.as_ref().filter(|it| it.time_ms >= since_ms);
+        // An outage without a cause dates from its detection, which is later than the change.
+        let earliest_ms =
+            if cause.is_some() { since_ms } else { since_ms.saturating_sub(DETECTION_MS) };
+        let change = self.last_change.as_ref().filter(|it| it.time_ms >= earliest_ms);
         ServiceFacts {
             instances: &service.instances,
             is_persistent: !service.is_ephemeral,

@@ -3,19 +3,19 @@
 //! one conditional transaction, so it is made once.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_core::model::kv::{KvOp, Mutation, Precondition};
-use quorate_core::naming::ServiceKey;
 use quorate_core::naming::registry::journal::Suspicion;
+use quorate_core::naming::{ChangeCause, ServiceKey};
 use quorate_core::time::Revision;
 use quorate_raft::node::alarms::Alarm;
 use tokio::time::{Instant, sleep};
 
-use super::activity::{self, ServiceActivity};
+use super::activity::{self, DETECTION_MS, ServiceActivity};
 use super::failed_starts::{self, FailingProgram};
 use super::outage_record::{self, Outage};
 use super::outages::{self, OutageCounts, has_serving_instance, is_serving};
@@ -38,8 +38,8 @@ const LOG_TARGET: &str = "quorate::domain::naming::outage_monitor";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a service must stay down or up before that is announced. It spans two heartbeats.
 const DEBOUNCE: Duration = Duration::from_secs(10);
-/// Maximum time between a change and its arrival on this node.
-const DETECTION_MS: u64 = 10_000;
+/// Replaces `DEBOUNCE` while a node that does not respond may know that the service was shut down.
+const MAX_CAUSE_WAIT: Duration = Duration::from_secs(60);
 /// Maximum number of new suspects that one check examines, and of its announcements.
 const MAX_PER_CHECK: usize = 300;
 /// A namespace's announcements: a burst for all services of a process, and then a rate per check
@@ -62,6 +62,8 @@ struct OutageMonitor {
     /// The services without a serving instance or a record, whose callers may still come or go. Each
     /// has the earliest time of a change that can be the cause.
     undecided: BTreeMap<ServiceKey, u64>,
+    /// The services that are down unless a node that does not respond has recorded a clean shutdown.
+    awaiting_cause: BTreeSet<ServiceKey>,
     rechecked_at: Instant,
     /// Empty unless this node is the leader.
     failing: Vec<FailingProgram>,
@@ -79,6 +81,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         unannounced,
         abandoned,
         undecided,
+        awaiting_cause: BTreeSet::new(),
         rechecked_at,
         failing,
         announced,
@@ -252,6 +255,7 @@ impl OutageMonitor {
                 || is_created && activity.callers() > 0
                 || lost_ms.is_some()
                 || activity.has_recent_removal(now_ms);
+            let outage = activity.outage(now_ms);
             if !self.is_down(&current, activity, pending.filter(|it| it.cause.is_some())) {
                 if pending.is_some() {
                     self.set_pending(&service, None);
@@ -260,7 +264,19 @@ impl OutageMonitor {
                 && !tracked.contains(&service)
                 && counts.admit(&service, activity.callers())
             {
-                self.set_pending(&service, Some(activity.outage(now_ms)));
+                self.set_pending(&service, Some(outage));
+            } else if let Some(pending) = pending
+                && pending.cause.is_none()
+                && outage.cause.is_some()
+            {
+                let subscribers = pending.subscribers;
+                self.set_pending(&service, Some(Outage { subscribers, ..outage }));
+            }
+            let if_shut_down = Outage { cause: Some(ChangeCause::Deregistered), ..outage };
+            if silent_nodes > 0 && !self.is_down(&current, activity, Some(if_shut_down)) {
+                self.awaiting_cause.insert(service.clone());
+            } else {
+                self.awaiting_cause.remove(&service);
             }
             if is_expected || is_created || known_ms.is_some() && silent_nodes > 0 {
                 self.undecided.insert(service, earliest_ms);
@@ -275,6 +291,7 @@ impl OutageMonitor {
         let (mut due, mut down) = (Vec::new(), 0);
         let tracked = outages::tracked_services(&self.naming);
         node.set_capacity_alarm("outages", limit_alarm(&OutageCounts::new(&tracked)));
+        self.awaiting_cause.retain(|service| tracked.contains(service));
         for service in tracked {
             let is_up = is_serving(node, &service);
             let has_record = state.kv_entry(&outage_record::key(&service)).is_some();
@@ -287,7 +304,10 @@ impl OutageMonitor {
                 let change = (service.clone(), is_up);
                 let since = before.get(&change).copied().unwrap_or(now);
                 self.unannounced.insert(change, since);
-                if now >= since + DEBOUNCE {
+                let awaits_cause = pending.is_some_and(|it| it.cause.is_none())
+                    && self.awaiting_cause.contains(&service);
+                let delay = if awaits_cause { MAX_CAUSE_WAIT } else { DEBOUNCE };
+                if now >= since + delay {
                     due.push((pending.map(|it| Reverse((it.subscribers, it.since_ms))), service));
                 }
             } else if explained.contains(&service) {

@@ -125,6 +125,18 @@ def rebalanced(fleet: Fleet) -> None:
     fleet.timeline.log(f"gRPC connections after rebalancing: {fleet.grpc_connections()}")
 
 
+def udp_pushes_arrive(fleet: Fleet) -> None:
+    """Checks that the 1.x applications acknowledge pushes. Without any, they would pass by polling."""
+
+    def problem() -> str:
+        metrics = "".join(node.call("GET", "/metrics").text for node in fleet.cluster.nodes)
+        is_acknowledged = re.search("^quorate_naming_udp_acknowledged_total [1-9]", metrics, re.MULTILINE)
+        return "" if is_acknowledged else "no UDP push was acknowledged"
+
+    if not all(app.uses_grpc for app in fleet.apps):
+        fleet.timeline.expect("no-udp-push", "fleet", CONVERGENCE_SECONDS, problem)
+
+
 def recovered(fleet: Fleet) -> None:
     """Checks that nodes and clients are back to normal, and repairs them otherwise for the next fault."""
     cluster, timeline = fleet.cluster, fleet.timeline

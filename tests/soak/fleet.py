@@ -84,6 +84,8 @@ class App(Host):
             return [f"{directory}/bin/python", str(Path(__file__).parent / "apps/app.py")]
         options = "-Xmx96m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Duser.home=."
         options += " -Dorg.slf4j.simpleLogger.showDateTime=true -Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS"
+        # The 1.x SDK would report the address of the machine's host name, and get no UDP pushes.
+        options += f" -Dcom.alibaba.nacos.client.naming.local.ip={self.ip}"
         return ["java", *options.split(), "-cp", f"{directory}:{(directory / 'classpath').read_text()}", "App"]
 
 

@@ -72,6 +72,7 @@ class Run:
         self.fleet = Fleet(
             self.cluster, self.writer, sdks, arguments.tools, directory, uses_service=arguments.uses_service
         )
+        checks.udp_pushes_arrive(self.fleet)
         self.checkers = [checks.NodeChecker(self.fleet, node) for node in self.cluster.nodes]
         self.resources = Resources(self.fleet, directory)
         self.started, self._startup_cpu = timeline.elapsed(), cpu_seconds()

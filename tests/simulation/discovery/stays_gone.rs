@@ -70,6 +70,7 @@ impl StaysGone {
         match event {
             ClientEvent::Handled { node } => {
                 self.used.insert(node);
+                self.is_affected |= self.stopped.is_some();
                 self.stopped = self.stopped.map(|_| time);
                 if self.sends_heartbeats {
                     self.due = self.due.max(time + REMOVED_AFTER);
@@ -124,8 +125,11 @@ impl StaysGone {
             if self.used.contains(&index) {
                 self.follow_node(index, before_node, node, may_be_listed);
             }
-            let has_rejoined = before_node.is_cut_off && !node.is_cut_off;
-            // A node that was cut off counts the grace period from its return.
+            // A node that was cut off, or paused during an outage, counts from its own return.
+            let has_missed_outage =
+                before_node.is_paused && before_node.lost_since <= facts.last_outage;
+            let has_rejoined =
+                before_node.is_cut_off && !node.is_cut_off || has_missed_outage && !node.is_paused;
             if may_be_listed && has_rejoined && (self.is_affected || !self.lost.is_empty()) {
                 self.keep_until(now + self.orphan_grace());
             }

@@ -177,8 +177,9 @@ impl StaysListed {
         };
         // A node without a majority removes no instance.
         let is_excused = |it: &Exception| match it {
-            Exception::ServedByMinority => is_listed || !facts.is_outage,
-            Exception::ReadyWithoutMajority => is_listed,
+            Exception::ServedByMinority | Exception::ReadyWithoutMajority => {
+                is_listed || !facts.is_outage
+            }
             Exception::HiddenHang
             | Exception::SecondHang
             | Exception::UnknownLearner

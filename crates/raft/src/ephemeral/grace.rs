@@ -169,7 +169,7 @@ impl InstanceGrace {
         };
         waiting
             .attribute_to(self.recent_pause(now).or_else(|| self.pause_after(last_request, now)));
-        if is_current && waiting.grace.is_zero() {
+        if is_current && !waiting.is_separated && waiting.grace.is_zero() {
             self.registry.remove(service, &waiting.client, None, Some(cause), now);
         } else {
             self.disconnected.lock().entry(service.clone()).or_default().push(waiting);

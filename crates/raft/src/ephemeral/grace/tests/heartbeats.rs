@@ -43,7 +43,7 @@ impl TestNode {
             self.0.expire(cluster, is_ready, now);
             match self.0.registry.view(&service()).instances.first() {
                 None => return (unhealthy.unwrap_or(second), second),
-                Some(instance) if !instance.healthy => drop(unhealthy.get_or_insert(second)),
+                Some(instance) if !instance.healthy => unhealthy = unhealthy.or(Some(second)),
                 Some(_) => {}
             }
         }

@@ -53,7 +53,7 @@ pub trait Simulation: fmt::Debug + Send + Sync {
         address: &str,
         request: http::Request<Body>,
     ) -> BoxFuture<http::Response<Body>, StdError>;
-    /// Returns what a new connection to a node's address finds, after the time that this takes.
+    /// Probes a node's address with a new connection, which takes simulated time.
     fn probe(&self, address: &str) -> future::BoxFuture<'static, PortState>;
     /// Writes all of `bytes` at `offset`; not durable before [`Simulation::sync`].
     ///
@@ -169,7 +169,7 @@ impl Host {
         }
     }
 
-    /// Returns what a new connection to `HOST:PORT` finds.
+    /// Probes `HOST:PORT` with a new connection.
     pub(crate) async fn probe(&self, address: &str) -> PortState {
         match &self.0 {
             None => port_probe::probe(address).await,

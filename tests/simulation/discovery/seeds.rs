@@ -40,6 +40,12 @@ fn repeated_pauses_keep_no_stopped_instance() {
 }
 
 #[test]
+#[ignore = "seeds: simulates minutes with real SDKs"]
+fn node_that_was_just_cut_off_acknowledges_at_most_one_heartbeat() {
+    check(FIRST_RANDOM_SEED + 532..FIRST_RANDOM_SEED + 533, false);
+}
+
+#[test]
 #[ignore = "seeds: simulates pairs of faults with real SDKs"]
 fn subscribers_keep_live_instances_under_two_faults() {
     check(FIRST_RANDOM_SEED..FIRST_RANDOM_SEED + 6, false);

@@ -1,6 +1,6 @@
 //! Saves the ephemeral instances to a cache file and loads them at startup, so that clients get the
-//! last known instance lists instead of empty ones after the whole cluster restarts. What a peer
-//! knows more recently [overrides the file](super::orphan_merge).
+//! last known instance lists instead of empty ones after the whole cluster restarts. More recent
+//! data from a peer [overrides the file](super::orphan_merge).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
 //! Decides how long an ephemeral instance stays registered while its client is silent.
 //!
 //! If Quorate has separated a client from its node, the client's instances stay until it has had a
-//! real chance to return. [`outage`] tracks the outages of the cluster, and [`silence`] says how much
+//! real chance to return. [`outage`] tracks the outages of the cluster, and [`silence`] decides how much
 //! of a client's silence counts. Any other closed connection ends its instances at once, unless its
 //! SDK is known to be reconnecting.
 

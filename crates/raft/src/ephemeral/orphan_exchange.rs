@@ -1,4 +1,4 @@
-//! Exchanges orphaned record sets with a peer, together with what each node knows of outages.
+//! Exchanges orphaned record sets with a peer, together with the times of its outages.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ impl OrphanedSets {
     fn current_at(&self, now: Instant) -> Option<Instant> {
         match self.current_age_ms {
             Some(age_ms) => before(now, age_ms),
-            // An earlier release only tells whether that is now.
+            // An earlier release only reports whether that is now.
             None => (self.is_settled && self.has_run_for(Duration::MAX)).then_some(now),
         }
     }

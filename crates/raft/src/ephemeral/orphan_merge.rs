@@ -1,6 +1,6 @@
 //! Merges the orphaned record sets of a peer or of the cache file into this node's.
 //!
-//! No owner vouches for an orphaned set, and its version does not show which records have expired.
+//! An orphaned set has no owner to sync with, and its version does not show which records have expired.
 //! One fact decides instead: the node that was more recently part of a working cluster knows which
 //! orphans remain. If neither was, the higher version wins.
 

@@ -141,6 +141,17 @@ impl InstanceSync {
         self.timed_out.lock().contains(&id)
     }
 
+    /// Returns whether the voters to which requests have timed out are enough for a quorum.
+    pub(crate) fn has_majority_timed_out(&self) -> bool {
+        let timed_out = self.timed_out.lock().clone();
+        if timed_out.is_empty() {
+            return false;
+        }
+        let stored = self.peers.stored_membership();
+        let voters = || stored.membership().voter_ids();
+        voters().filter(|id| timed_out.contains(id)).count() > voters().count() / 2
+    }
+
     pub(crate) fn work_assignment(&self) -> WorkAssignment {
         WorkAssignment::new(self.peers.id, self.live_nodes())
     }

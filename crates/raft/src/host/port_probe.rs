@@ -1,4 +1,4 @@
-//! Finds out what a new client would experience at one of a peer's ports.
+//! Probes one of a peer's ports as a new client would use it.
 
 use std::io::ErrorKind;
 use std::time::Duration;

@@ -63,4 +63,13 @@ impl Node {
     pub fn serving_for(&self) -> Option<Duration> {
         self.is_ready().then(|| self.inner.readiness.serving_for())
     }
+
+    /// Returns whether a heartbeat that this node records may not reach the majority. A node that is
+    /// cut off becomes stale only after two heartbeat intervals, and the owner allows for one.
+    #[must_use]
+    pub fn may_lose_heartbeats(&self) -> bool {
+        let NodeState { readiness, instances, .. } = &*self.inner;
+        self.staleness().is_some()
+            || !readiness.tolerates_no_leader() && instances.has_majority_timed_out()
+    }
 }

@@ -2,6 +2,7 @@
 //!
 //! The 1.x SDKs try another server after a 503. A stale node therefore responds with 503 until a
 //! client has returned so often that it evidently has no other node. Such a client is "stranded".
+//! Heartbeats are moved a little earlier, as soon as they may no longer reach their owner.
 //! See docs/decisions/client-failover.md.
 
 use std::collections::HashMap;
@@ -98,7 +99,7 @@ impl HttpFailover {
     /// Returns whether the node acknowledges a heartbeat that it has recorded. Otherwise the client
     /// gets a 503, and repeats the heartbeat on another node.
     pub fn admit_heartbeat(&self, node: &Node, service: &ServiceKey, ip: &str, port: u16) -> bool {
-        if node.staleness().is_none() {
+        if !node.may_lose_heartbeats() {
             return true;
         }
         let client = self.client_id((service, &ClientId::for_address(ip, port)));

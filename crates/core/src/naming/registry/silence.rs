@@ -1,4 +1,4 @@
-//! What the registry knows about a silent client, and the rule that says how much of the silence
+//! The registry's facts about a silent client, and the rule that decides how much of the silence
 //! counts. The rule belongs to the layer that knows the faults of the cluster.
 
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub struct OrphanSilence {
     pub heartbeats: Duration,
 }
 
-/// The rule that says how much of a client's silence counts toward the expiry of its instances.
+/// The rule that decides how much of a client's silence counts toward the expiry of its instances.
 pub trait SilenceRule {
     /// Returns the silence of a client whose record this node owns.
     fn of_heartbeats(&self, heartbeats: Heartbeats<'_>, now: Instant) -> HeartbeatSilence;

@@ -1,4 +1,4 @@
-//! Tells a client that has left from one that is moving to another connection.
+//! Distinguishes a client that has left from one that is moving to another connection.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::grace::InstanceGrace;
 use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
-use super::orphan_merge::OrphanMerge;
+use super::orphan_merge::{OrphanMerge, is_later};
 use super::routes::SyncRoutes;
 use crate::types::NodeId;
 
@@ -88,8 +88,12 @@ impl OrphanExchange<'_> {
                 self.grace.set_restarted_at(restarted_at);
             }
         }
+        // The merge may drop instances that this node serves. Their clients may have moved to the
+        // peer, so its own set must arrive first.
+        let may_drop_served = !is_starting() && is_later(current_at, self.grace.current_at());
+        let live = peer.live.iter().chain(may_drop_served.then_some(&peer.own));
         // The owner of a live set may have failed a moment ago, before this node could reach it.
-        let unreached = peer.live.iter().filter(|set| !self.registry.is_reachable(set.node));
+        let unreached = live.filter(|set| !self.registry.is_reachable(set.node));
         let mut sets: Vec<_> = unreached.map(|set| (*set, 0)).chain(peer.sets).collect();
         // A client that moved has left one set and is in another, which was orphaned later. Fetch all
         // sets before applying any, and apply the later one first.

@@ -18,7 +18,7 @@ use super::grace::InstanceGrace;
 const TOLERANCE: Duration = Duration::from_secs(10);
 
 /// Returns whether one time is clearly later than another. `None` is never.
-fn is_later(time: Option<Instant>, other: Option<Instant>) -> bool {
+pub(super) fn is_later(time: Option<Instant>, other: Option<Instant>) -> bool {
     time > other.map(|it| it + TOLERANCE)
 }
 

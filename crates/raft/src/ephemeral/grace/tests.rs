@@ -117,8 +117,8 @@ async fn grace_period_counts_from_end_of_outage() {
     for (outage, seconds) in
         [(Minority, 10), (Minority, 130), (Minority, 900), (Rejecting, 300), (Unready, 11)]
     {
-        let moved = TestNode::with_disconnected(Disconnect::Moved);
-        for (node, grace) in [(moved, 65), (TestNode::with_orphans(), 45)] {
+        for (how, grace) in [(Some(Disconnect::Moved), 65), (None, 45)] {
+            let node = how.map_or_else(TestNode::with_orphans, TestNode::with_disconnected);
             node.run(outage, seconds).await;
             node.run(Unready, 60).await;
             assert_eq!(node.listed(), FLEET.len());

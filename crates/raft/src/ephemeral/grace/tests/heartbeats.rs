@@ -142,5 +142,5 @@ async fn election_extends_no_timeout() {
 async fn repeated_outages_do_not_keep_silent_instance_without_bound() {
     let schedule = |second| if second % 10 == 0 { NO_MAJORITY } else { HEALTHY };
     let (_, removed) = TestNode::with_heartbeat_client().expiry(schedule).await;
-    assert!((180..240).contains(&removed), "removed after {removed} s");
+    assert!((220..250).contains(&removed), "removed after {removed} s");
 }

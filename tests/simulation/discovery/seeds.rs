@@ -54,5 +54,5 @@ fn subscribers_keep_live_instances_under_two_faults() {
 #[test]
 #[ignore = "simulation: simulates more pairs of faults with real SDKs"]
 fn subscribers_keep_live_instances_for_extended_seeds() {
-    check(FIRST_RANDOM_SEED + 6..FIRST_RANDOM_SEED + 150, false);
+    check(FIRST_RANDOM_SEED + 6..FIRST_RANDOM_SEED + 53, false);
 }

@@ -15,6 +15,8 @@ const GRACE: Duration = Duration::from_secs(45);
 const MOVE_GRACE: Duration = Duration::from_secs(65);
 const MAX_GRACE: Duration = Duration::from_secs(180);
 const RETURN_WINDOW: Duration = Duration::from_secs(15);
+/// The interval at which a node checks the HTTP instances that an outage has kept.
+const RECHECK: Duration = Duration::from_secs(5);
 /// The time that the nodes need to notice a change, to run their next check and to replicate it.
 const SLACK: Duration = Duration::from_secs(6);
 
@@ -70,7 +72,10 @@ impl StaysGone {
         match event {
             ClientEvent::Handled { node } => {
                 self.used.insert(node);
-                self.is_affected |= self.stopped.is_some();
+                // A paused node handles the requests of clients that have exited meanwhile.
+                if self.stopped.is_some() {
+                    self.keep_until(time + GRACE + RECHECK);
+                }
                 self.stopped = self.stopped.map(|_| time);
                 if self.sends_heartbeats {
                     self.due = self.due.max(time + REMOVED_AFTER);
@@ -140,7 +145,7 @@ impl StaysGone {
             }
         }
         if may_be_listed && facts.is_outage {
-            let grace = if self.sends_heartbeats { GRACE } else { MOVE_GRACE };
+            let grace = if self.sends_heartbeats { GRACE + RECHECK } else { MOVE_GRACE };
             self.keep_until(now + grace.max(self.orphan_grace()));
         }
         if may_be_listed && self.is_affected {

@@ -35,6 +35,9 @@ pub(super) enum Exception {
     ServedByMinority,
     /// A learner with `ready_without_leader` is cut off, and its client also uses other nodes.
     ReadyWithoutMajority,
+    /// A gRPC client has given up its connection to a vanished host, which returns before it has sent
+    /// its clients away.
+    BriefDisconnect,
     /// The Python SDK has closed a working connection.
     PythonReconnectedTwice,
 }
@@ -58,6 +61,8 @@ pub(super) struct StaysListed {
     is_established: bool,
     /// The node and the start of the HTTP request that the client is waiting for.
     waiting: Option<(usize, Instant)>,
+    /// The node on which the client has last registered over gRPC.
+    connected_to: Option<usize>,
     /// Whether a request has hung since the last acknowledgment.
     has_hung: bool,
     exception: Option<Exception>,
@@ -71,6 +76,7 @@ impl StaysListed {
             nodes: vec![NodeHistory::default(); nodes],
             is_established: false,
             waiting: None,
+            connected_to: None,
             has_hung: false,
             exception: None,
             recovered: None,
@@ -100,7 +106,7 @@ impl StaysListed {
                 }
             }
             ClientEvent::Registered { node } | ClientEvent::Renewed { node } => {
-                self.waiting = None;
+                self.connected_to = self.waiting.take().is_none().then_some(node);
                 self.has_hung = false;
                 self.nodes[node].has_acknowledged = true;
                 if facts.nodes[node].in_majority_since.is_some() {
@@ -135,6 +141,15 @@ impl StaysListed {
                 self.except(Exception::SecondHang);
             } else if is_stuck && node.is_learner && !self.nodes[index].has_acknowledged {
                 self.except(Exception::UnknownLearner);
+            }
+        }
+        if let Some(node) =
+            self.connected_to.map(|it| &facts.nodes[it]).filter(|it| it.has_vanished)
+        {
+            if node.is_stale {
+                self.exception.take_if(|it| *it == Exception::BriefDisconnect);
+            } else {
+                self.except(Exception::BriefDisconnect);
             }
         }
         let is_ready_alone = |it: &NodeFacts| it.is_learner && it.in_majority_since.is_none();
@@ -184,6 +199,7 @@ impl StaysListed {
             | Exception::SecondHang
             | Exception::UnknownLearner
             | Exception::NoRoute
+            | Exception::BriefDisconnect
             | Exception::PythonReconnectedTwice => true,
         };
         let Some(exception) = self.exception.filter(is_excused) else {

@@ -204,7 +204,8 @@ pub(super) fn withdraw(
     key: &Allowed<Write, ServiceKey>,
     address: &InstanceAddress,
 ) -> Option<StaleOverrides> {
-    let (node, client) = (&server.app.node, &connection.client);
+    let node = &server.app.node;
+    let client = &connection.client;
     if !services.published.contains(&**key) {
         return None;
     }

@@ -12,7 +12,9 @@ fn registry_at(epoch: u64, date_ms: u64) -> (Registry, Arc<AtomicU64>) {
 #[tokio::test]
 async fn list_time_increases_with_each_change_until_date_catches_up() {
     let (registry, date) = registry_at(1, 1000);
-    let (key, client, now) = (service("s"), ClientId::for_connection("a"), Instant::now());
+    let key = service("s");
+    let client = ClientId::for_connection("a");
+    let now = Instant::now();
     date.store(60_000, Ordering::Relaxed);
     let renewed = registry.refreshed_ms_if_unchanged(&key, registry.last_change(&key));
     assert_eq!(renewed, Some(60_000));

@@ -136,14 +136,6 @@ pub fn encode_reply(reply: Reply) -> Bytes {
     encode_exact(&proto::Reply::from(reply))
 }
 
-/// Decodes the output of [`encode_reply`].
-///
-/// # Errors
-/// Returns [`RecordError`] if the bytes are not a valid reply.
-pub fn decode_reply(bytes: &[u8]) -> Result<Reply, RecordError> {
-    proto::Reply::decode(bytes)?.try_into()
-}
-
 /// Fuzzing entry point: decodes `bytes` as a config row and as a history row.
 ///
 /// # Panics

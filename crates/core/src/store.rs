@@ -237,18 +237,6 @@ impl Store {
         self.with_state(|state| state.is_new_cluster(state.header().revision))
     }
 
-    /// Returns the configs with this data ID in all namespaces and groups. Scans all configs, so
-    /// use it only at startup.
-    #[must_use]
-    pub fn configs_with_data_id(&self, data_id: &str) -> Vec<(GroupKey, ConfigEntry)> {
-        let snapshot = self.snapshot();
-        snapshot
-            .configs()
-            .filter(|(key, _)| key.data_id() == data_id)
-            .map(|(key, entry)| (key.clone(), entry.clone()))
-            .collect()
-    }
-
     /// Returns a counter for invalidating auth caches. It increases with each write to an auth
     /// table and each feature level change, before the write is acknowledged.
     #[must_use]

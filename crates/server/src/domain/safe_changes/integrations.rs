@@ -1,6 +1,7 @@
 //! Outbound integrations: named endpoints, the requests to them, and webhooks.
 //!
 //! - [`endpoint`], [`webhook`]: the stored definitions and their administration.
+//! - [`webhook_api`]: a webhook in requests and responses.
 //! - [`outbound`], [`instance_probe`]: requests to an endpoint or an instance, restricted to the allowed networks.
 //! - [`delivery`], [`delivery_error`], [`signature`]: send events to a webhook, retry and sign them.
 //! - [`chat`], [`chat_message`], [`chat_response`]: the requests, texts and errors of chat services.
@@ -27,7 +28,8 @@ pub mod records;
 mod secrets;
 mod signature;
 pub(crate) mod supervisor;
-pub mod webhook;
+pub(crate) mod webhook;
+pub mod webhook_api;
 
 use ipnet::IpNet;
 use quorate_raft::node::Node;

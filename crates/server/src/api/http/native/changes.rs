@@ -1,22 +1,23 @@
-//! `/quorate/v1/changes`: atomic changes to several configs, and rollback. Requests and responses
-//! are JSON, as described in `docs/openapi.json`.
+//! `/quorate/v1/changes`: atomic changes to several configs.
+//!
+//! - [`part`]: one publish or removal of a request.
+//! - [`rollback`], [`restore`]: changes that bring back earlier versions.
 
+pub(super) mod part;
 pub(crate) mod restore;
+pub(crate) mod rollback;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
 use hyper::StatusCode;
-use quorate_core::command::{
-    Cause, ChangeItem, ConfigMetadata, ExpectedMd5, Presence, Publish, Remove, WriteSource,
-};
-use quorate_core::content::{ContentType, Md5};
+use quorate_core::command::{ChangeItem, WriteSource};
 use quorate_core::key::GroupKey;
 use quorate_core::time::Revision;
 use serde::Deserialize;
 use serde_json::json;
 
+use self::part::{ChangeFieldError, ChangePart, read_part};
 use super::policy::emergency;
 use crate::api::http::nacos::config::publish_options::WAIT_MS;
 use crate::api::http::native::pipeline::reply::{
@@ -28,15 +29,13 @@ use crate::api::http::request::body;
 use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON};
 use crate::api::native_types::config::ChangesResult;
-use crate::api::params;
 use crate::api::state::App;
-use crate::auth::{Caller, Denied};
+use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
-use crate::codec::excerpt::excerpt;
-use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS, RollbackTarget};
+use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::authorize_comparisons;
-use crate::domain::config::{check_author, check_fields, read_note, redelivery, write_report};
+use crate::domain::config::{check_author, read_note, write_report};
 use crate::domain::operation::error::OperationError;
 
 #[derive(Deserialize)]
@@ -51,80 +50,6 @@ struct ChangesRequest {
     emergency: Option<String>,
     #[serde(default)]
     end_freeze: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "lowercase")]
-pub(super) enum ChangePart {
-    Publish(Box<PublishPart>),
-    Remove(RemovePart),
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(super) struct PublishPart {
-    #[serde(default)]
-    namespace: String,
-    group: String,
-    data_id: String,
-    content: String,
-    #[serde(default)]
-    r#type: String,
-    app: Option<String>,
-    tags: Option<String>,
-    #[serde(default)]
-    description: String,
-    #[serde(default)]
-    r#use: String,
-    #[serde(default)]
-    effect: String,
-    #[serde(default)]
-    schema: String,
-    #[serde(default)]
-    encrypted_data_key: String,
-    expected_md5: Option<String>,
-    #[serde(default)]
-    only: Existence,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(super) struct RemovePart {
-    #[serde(default)]
-    namespace: String,
-    group: String,
-    data_id: String,
-    expected_md5: Option<String>,
-    #[serde(default)]
-    only: Existence,
-}
-
-#[derive(Deserialize, Default, Clone, Copy)]
-#[serde(rename_all = "lowercase")]
-enum Existence {
-    #[default]
-    Any,
-    New,
-    Old,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct RollbackRequest {
-    revision: Option<u64>,
-    history: Option<u64>,
-    /// The revision of a rollback whose content to redeliver.
-    redeliver: Option<u64>,
-    #[serde(default)]
-    dry_run: bool,
-    #[serde(default)]
-    force: bool,
-    /// The config's current revision, or 0 if it must not exist.
-    expected_revision: Option<u64>,
-    #[serde(default)]
-    user: String,
-    note: Option<String>,
-    emergency: Option<String>,
 }
 
 /// A validation error found before the change is proposed.
@@ -205,25 +130,6 @@ async fn done(
     }
 }
 
-/// The reason a field of a change request is invalid.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ChangeFieldError {
-    #[error(transparent)]
-    Param(#[from] params::ParamError),
-    #[error(transparent)]
-    Metadata(#[from] OperationError),
-    #[error("invalid waitForListeners {value:?}: expected all or a percentage such as 50%", value = excerpt(.0))]
-    Wait(String),
-    #[error("waitTimeoutMs must be between 1 and {max}")]
-    WaitTimeout { max: u64 },
-    #[error("invalid expectedMd5 {value:?}: expected 32 hexadecimal digits", value = excerpt(.0))]
-    Md5(String),
-    #[error("unknown config type {value:?}", value = excerpt(.0))]
-    ContentType(String),
-    #[error("only=new is not valid for a remove; use old or any")]
-    RemoveNew,
-}
-
 fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, ChangeFieldError> {
     let (default, max) = WAIT_MS;
     let Some(text) = fraction else { return Ok(None) };
@@ -277,176 +183,4 @@ fn parse_changes(
         items.push(item);
     }
     Ok(ParsedChanges { items, wait, emergency: request.emergency, ends_freeze: request.end_freeze })
-}
-
-fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, ChangeFieldError> {
-    let Some(text) = md5 else { return Ok(None) };
-    let md5 = Md5::parse(&text).ok_or(ChangeFieldError::Md5(text))?;
-    Ok(Some(ExpectedMd5::Digest(md5)))
-}
-
-/// Returns whether a change requires its config to exist or not to exist. An expected MD5 implies
-/// that it must exist.
-const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
-    match (only, expected) {
-        (Existence::New, _) => Presence::MustNotExist,
-        (Existence::Old, _) | (Existence::Any, Some(_)) => Presence::MustExist,
-        (Existence::Any, None) => Presence::Any,
-    }
-}
-
-pub(super) fn read_part(
-    part: ChangePart,
-    query: &WriteQuery,
-    write_source: &WriteSource,
-) -> Result<ChangeItem, ChangeFieldError> {
-    match part {
-        ChangePart::Publish(publish) => {
-            let publish = *publish;
-            let namespace = query.namespace(&publish.namespace);
-            let key = params::checked_key(namespace, &publish.data_id, &publish.group)?;
-            params::content(&publish.content)?;
-            let metadata = ConfigMetadata {
-                app: publish.app,
-                tags: publish.tags,
-                description: publish.description,
-                used_for: publish.r#use,
-                effect: publish.effect,
-                schema: publish.schema,
-                encrypted_data_key: publish.encrypted_data_key,
-                keeps_type: publish.r#type.is_empty(),
-            };
-            check_fields(&metadata, write_source)?;
-            let expected = expected(publish.expected_md5)?;
-            let content_type = ContentType::parse_or_text(&publish.r#type);
-            if !publish.r#type.is_empty() && content_type.as_str() != publish.r#type {
-                return Err(ChangeFieldError::ContentType(publish.r#type));
-            }
-            let content = Bytes::from(publish.content.into_bytes().into_boxed_slice());
-            Ok(ChangeItem::Publish(Publish {
-                key,
-                md5: Md5::compute(&content),
-                content,
-                content_type,
-                metadata,
-                source: write_source.clone(),
-                expected,
-                presence: presence(publish.only, expected),
-                cause: Cause::Publish,
-            }))
-        }
-        ChangePart::Remove(removed) => {
-            let namespace = query.namespace(&removed.namespace);
-            let key = params::checked_key(namespace, &removed.data_id, &removed.group)?;
-            let expected = expected(removed.expected_md5)?;
-            let presence = presence(removed.only, expected);
-            if presence == Presence::MustNotExist {
-                return Err(ChangeFieldError::RemoveNew);
-            }
-            Ok(ChangeItem::Remove(Remove {
-                key,
-                source: write_source.clone(),
-                expected,
-                presence,
-                cause: Cause::Publish,
-            }))
-        }
-    }
-}
-
-/// Reverts a revision or a history entry.
-pub(crate) async fn rollback(request: NativeRequest) -> NativeResult {
-    let app = &request.app;
-    let caller = request.caller();
-    let rollback: RollbackRequest = request.json()?;
-    let undo = match (rollback.revision, rollback.history, rollback.redeliver) {
-        (Some(revision), None, None) | (None, None, Some(revision)) => {
-            RollbackTarget::Revision(Revision(revision))
-        }
-        (None, Some(id), None) => RollbackTarget::Record(id),
-        _ => return Err(bad_request("specify exactly one of revision and history")),
-    };
-    if rollback.expected_revision.is_some() && !(rollback.force && rollback.history.is_some()) {
-        return Err(bad_request("expectedRevision requires history and force"));
-    }
-    let write_source = WriteSource {
-        user: caller.author_name(Some(rollback.user)),
-        ip: request.author_address(),
-        note: read_note(rollback.note.as_deref()),
-    };
-    let target = match undo {
-        RollbackTarget::Revision(revision) => format!("revision {revision}"),
-        RollbackTarget::Record(id) => format!("history entry {id}"),
-    };
-    let to_response = |failure: OperationError| {
-        if let OperationError::NotFound { part: 0, .. } = failure {
-            let text = format!(
-                "cannot roll back {target}: its history is missing or incomplete, or it changed \
-                 only gray releases"
-            );
-            return change_error(StatusCode::NOT_FOUND, 0, &text);
-        }
-        if let OperationError::CasMismatch { part } = failure {
-            if rollback.expected_revision.is_some() {
-                let text = "the config does not have expectedRevision; read it again";
-                return change_error(StatusCode::CONFLICT, part, text);
-            }
-            let effect = match undo {
-                RollbackTarget::Revision(_) => "overwrite the later change",
-                RollbackTarget::Record(_) => "restore the content that this entry shows",
-            };
-            let text = format!("the config changed after {target}; use force to {effect}");
-            return change_error(StatusCode::CONFLICT, part, &text);
-        }
-        change_failed(&failure)
-    };
-    let (node, deadline) = (&app.node, app.deadline());
-    let records = atomic_changes::find(node, undo, deadline).await.map_err(to_response)?;
-    let records = caller.authorize_all(records).map_err(Denied::redacted)?;
-    if rollback.dry_run {
-        let revision =
-            rollback.redeliver.ok_or_else(|| bad_request("dryRun requires redeliver"))?;
-        let (restart_addresses, redelivery) =
-            redelivery::advice(node, caller, Revision(revision)).await;
-        let result = ChangesResult {
-            restart_addresses,
-            redelivery,
-            revision: Some(revision),
-            ..Default::default()
-        };
-        return Ok(ok(&result));
-    }
-    check_author(&write_source).map_err(to_response)?;
-    let items = match rollback.redeliver {
-        Some(revision) => redelivery::plan(node, caller, Revision(revision), &write_source).await,
-        None => {
-            atomic_changes::build_rollback(node, undo, records, rollback.force, &write_source).await
-        }
-    };
-    let mut items = items.map_err(to_response)?;
-    if items.is_empty() {
-        let text = format!(
-            "cannot redeliver {target}: its configs must be unchanged since, be unencrypted, and \
-             keep their values with a newline appended. Restart the clients instead"
-        );
-        return Err(change_error(StatusCode::CONFLICT, 0, &text));
-    }
-    if let Some(expected) = rollback.expected_revision {
-        let expected = (expected > 0).then_some(Revision(expected));
-        atomic_changes::require_revision(node, &mut items, expected).map_err(to_response)?;
-    }
-    let written = items.iter().map(|item| item.key().clone()).collect();
-    let items = caller.authorize_all(items).map_err(Denied::redacted)?;
-    let keys = items.iter().map(ChangeItem::key);
-    let emergency =
-        emergency::authorize(caller, &request.actor(), rollback.emergency.as_deref(), keys)?;
-    let options = ChangeOptions { emergency, ..ChangeOptions::default() };
-    let reply = atomic_changes::change_with(node, items, options, deadline).await;
-    let reply = reply.map_err(to_response)?;
-    let mut result = done(app, caller, reply.revision, written, None).await;
-    if rollback.redeliver.is_none() {
-        (result.restart_addresses, result.redelivery) =
-            redelivery::advice(node, caller, reply.revision).await;
-    }
-    Ok(ok(&result))
 }

@@ -9,7 +9,7 @@ use super::route::{
 use crate::api::http::native::access::local_only::require_permitted_or_local;
 use crate::api::http::native::access::{self, audit, me, oidc_login, session};
 use crate::api::http::native::ai::{agent_endpoints, mcp};
-use crate::api::http::native::changes::{self, restore};
+use crate::api::http::native::changes::{self, restore, rollback};
 use crate::api::http::native::clients::{self, usage};
 use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
@@ -39,7 +39,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/backups" Native call(&scheduled_backups::report, &CLUSTER), read(Area::Backup);
     POST Root "/quorate/v1/backups" Native call(&scheduled_backups::run_now, &CLUSTER), write(Area::Backup);
     POST Root "/quorate/v1/changes" Native call(&changes::apply, &CHANGE), WRITE;
-    POST Root "/quorate/v1/changes/rollback" Native call(&changes::rollback, &CHANGE), WRITE;
+    POST Root "/quorate/v1/changes/rollback" Native call(&rollback::apply, &CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call(&clients::list, &QUERY), LIST;
     GET Root "/quorate/v1/cluster" Native call(&cluster::status, &CLUSTER_STATUS), read(Area::Members);
     POST Root "/quorate/v1/cluster/change" Native call(&cluster::change, &CLUSTER_CHANGE), write(Area::Members);

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::domain::applications::clients::ClientCause;
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::operation::turns::in_turns;
-use crate::domain::safe_changes::integrations::webhook::DeliveryCause;
+use crate::domain::safe_changes::integrations::webhook_api::DeliveryCause;
 use crate::domain::safe_changes::rollout::progress::RolloutState;
 use crate::domain::safe_changes::rollout::record::RolloutCause;
 

@@ -6,7 +6,7 @@ use hyper::StatusCode;
 
 use super::chat_response::{ChatError, ChatErrorKind};
 use super::error::OutboundError;
-use super::webhook::DeliveryCause;
+use super::webhook_api::DeliveryCause;
 
 /// The delay after a chat service's rate limit error without `Retry-After`. The limits are per minute.
 const RATE_LIMIT_DELAY: Duration = Duration::from_mins(1);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::Integrations;
 use super::delivery::{self, RAFT_TIMEOUT};
-use super::webhook::{WebhookState, WebhookSummary};
+use super::webhook_api::{WebhookState, WebhookSummary};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::update_kv;
 use crate::domain::safe_changes::events::ring::{RING_LIMITS, trim_writes};

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::api::http::native::changes::{ChangePart, read_part};
+use crate::api::http::native::changes::part::{ChangePart, read_part};
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;

@@ -11,7 +11,7 @@ use hyper::Method;
 use quorate::codec::shell;
 use quorate::domain::safe_changes::integrations::delivery::TestDelivery;
 use quorate::domain::safe_changes::integrations::endpoint::{EndpointRequest, EndpointSummary};
-use quorate::domain::safe_changes::integrations::webhook::{WebhookRequest, WebhookSummary};
+use quorate::domain::safe_changes::integrations::webhook_api::{WebhookRequest, WebhookSummary};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

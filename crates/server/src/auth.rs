@@ -61,7 +61,9 @@ pub(crate) use self::login::{Credentials, LoggedIn};
 pub(crate) use self::mode::{AuthState, StoredMode};
 use self::oidc::OidcKeyCache;
 pub(crate) use self::oidc::ca_and_secret_files::{ClientSecrets, IssuerFiles};
-pub(crate) use self::oidc::code_flow::{AuthorizationResponse, OidcLogin, OidcLoginError};
+pub(crate) use self::oidc::code_flow::{
+    AuthorizationResponse, LoginRedirect, OidcLogin, OidcLoginError,
+};
 pub(crate) use self::oidc::refresh::{RefreshFailures, RefreshOutcome};
 pub(crate) use self::permissions::{Action, Area, ResourceKind, ResourcePath};
 pub(crate) use self::session::Session;

@@ -10,6 +10,7 @@ pub mod backup;
 pub mod cluster;
 pub mod config;
 pub mod encryption;
+pub mod integrations;
 pub mod mcp;
 pub mod policy;
 pub mod promotion;

@@ -7,7 +7,7 @@
 mod alarms;
 mod applications;
 mod deliveries;
-mod report;
+pub(crate) mod report;
 mod rollouts;
 mod services;
 

@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::http::request::Parts;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, malformed, missing};
@@ -52,28 +52,36 @@ const NO_SECRET: &str = "cannot enforce access control without a cluster secret,
      other's tokens; set cluster_secret_file on every node first";
 
 /// Lists the users, roles, tokens and OIDC providers.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<AccessList>> {
     let with_uses = request.query() == WITH_USES;
-    Ok(ok(&json!(summarize(&request.app, with_uses).await)))
+    Ok(ok(&summarize(&request.app, with_uses).await))
 }
 
 /// Lists the requests that were denied or would be.
-pub(crate) async fn list_denials(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list_denials(request: NativeRequest) -> NativeResult<Json<DenialList>> {
     let (denials, unreachable) = denials(&request.app).await;
-    Ok(ok(&json!(DenialList { refusals: denials, silent_nodes: unreachable })))
+    Ok(ok(&DenialList { refusals: denials, silent_nodes: unreachable }))
 }
 
 /// Counts the connected clients of a user.
-pub(crate) async fn count_clients(request: NativeRequest) -> NativeResult {
+pub(crate) async fn count_clients(request: NativeRequest) -> NativeResult<Json<AffectedClients>> {
     let user = user_parameter(&request.parts)?;
     if request.app.auth.auth_state() != AuthState::Enforcing {
-        return Ok(ok(&json!(AffectedClients::default())));
+        return Ok(ok(&AffectedClients::default()));
     }
-    Ok(ok(&json!(affected_clients::count(&request.app.node, user).await)))
+    Ok(ok(&affected_clients::count(&request.app.node, user).await))
+}
+
+/// The result of a change, or the report of an import.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum AccessOutcome {
+    Changed(AccessChangeResult),
+    Imported(import::ImportReport),
 }
 
 /// Applies one access control change.
-pub(crate) async fn change(request: NativeRequest) -> NativeResult {
+pub(crate) async fn change(request: NativeRequest) -> NativeResult<Json<AccessOutcome>> {
     let result = match bounded_json::parse(request.body(), IMPORT_MEMORY) {
         Ok(change) => apply(&request.app, &request.actor(), change).await,
         Err(error) => Err(AccessChangeError::Invalid(error.to_string())),
@@ -185,7 +193,7 @@ async fn apply(
     app: &App,
     actor: &Actor,
     request: AccessChange,
-) -> Result<Value, AccessChangeError> {
+) -> Result<AccessOutcome, AccessChangeError> {
     let transaction = app.access_transaction(actor);
     let (mut secret, mut warnings) = (None, Vec::new());
     // A removal sets this to false if its item did not exist, so that the client can report a
@@ -266,10 +274,10 @@ async fn apply(
             is_done = issuers::remove(transaction, &name).await?
         }
         AccessChange::Import(request) => {
-            return Ok(json!(import::import(transaction, &request).await?));
+            return import::import(transaction, &request).await.map(AccessOutcome::Imported);
         }
     }
-    Ok(json!(AccessChangeResult { done: Some(is_done), secret, warnings }))
+    Ok(AccessOutcome::Changed(AccessChangeResult { done: Some(is_done), secret, warnings }))
 }
 
 /// Collects pairs into a map, or fails with `message` if a name occurs twice.

@@ -15,19 +15,18 @@ use quorate_core::command::{ChangeItem, WriteSource};
 use quorate_core::key::GroupKey;
 use quorate_core::time::Revision;
 use serde::Deserialize;
-use serde_json::json;
 
 use self::part::{ChangeFieldError, ChangePart, read_part};
 use super::policy::emergency;
 use crate::api::http::nacos::config::publish_options::WAIT_MS;
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, failure_text, ok,
+    Json, NativeError, NativeResult, bad_request, failure_text, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::request::body;
+use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::WithErrorCode;
-use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON};
 use crate::api::native_types::config::ChangesResult;
 use crate::api::state::App;
 use crate::auth::Caller;
@@ -68,10 +67,7 @@ pub(crate) fn check_query(request: &NativeRequest) -> NativeResult<()> {
 
 /// Returns an error that names the entry of `changes` at position `part`, unless that is 0.
 pub(super) fn change_error(status: StatusCode, part: u64, text: &str) -> EarlyResponse {
-    if part == 0 {
-        return error_response(status, text);
-    }
-    Box::new(response::json(status, &PLAIN_JSON, &json!({"error": text, "change": part})))
+    NativeError { error: text, change: (part > 0).then_some(part), field: None }.to_response(status)
 }
 
 /// Returns the error for a failed atomic change.
@@ -84,7 +80,7 @@ pub(super) fn change_failed(failure: &OperationError) -> EarlyResponse {
 }
 
 /// Publishes and deletes several configs atomically.
-pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult {
+pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<ChangesResult>> {
     let buffered = request.take_body();
     let app = &request.app;
     let caller = request.caller();

@@ -2,20 +2,20 @@
 
 pub(crate) mod usage;
 
-use serde_json::json;
-
-use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::reply::{Json, NativeResult};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::ClosestMatch;
 use crate::auth::{Allowed, Read, Resource};
-use crate::domain::applications::clients::{self, ClientFilter, ItemName, ItemSuggestion};
+use crate::domain::applications::clients::{
+    self, ClientFilter, ClientPage, ItemName, ItemSuggestion,
+};
 
 /// Default and maximum number of clients per response, without and with their items.
 const ROW_LIMITS: (usize, usize) = (100, 10_000);
 const DETAIL_LIMITS: (usize, usize) = (20, 100);
 
 /// Lists and diagnoses the clients of all nodes.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ClientPage>> {
     let parameters = &request.parameters()?;
     let text = |name| parameters.text(name).map(|it| it.unwrap_or_default().trim().to_owned());
     let client = text("client")?;
@@ -33,18 +33,18 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
         skip: parameters.position()?,
         limit: parameters.number("limit", default, max)?,
     };
-    request.reply(&json!(clients::list(&request.app.node, request.caller(), filter).await))
+    request.reply(&clients::list(&request.app.node, request.caller(), filter).await)
 }
 
 /// Returns the closest match for a config or service.
-pub(crate) async fn suggestion(request: NativeRequest) -> NativeResult {
+pub(crate) async fn suggestion(request: NativeRequest) -> NativeResult<Json<ClosestMatch>> {
     let caller = request.caller();
     let parameters = &request.parameters()?;
     let suggestion = match parameters.service()? {
         Some(key) => closest_match(&request, &caller.authorize(key)?).await?,
         None => closest_match(&request, &caller.authorize(parameters.key()?)?).await?,
     };
-    request.reply(&json!(ClosestMatch { suggestion }))
+    request.reply(&ClosestMatch { suggestion })
 }
 
 pub(super) async fn closest_match<K: Resource + Sync>(

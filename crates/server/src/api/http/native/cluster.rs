@@ -19,10 +19,10 @@ use tokio::time::Instant;
 
 use crate::api::http::nacos::legacy_raft::{address, role};
 use crate::api::http::nacos::raft_ops::{self, CHANGE_TIMEOUT};
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::ApiErrorCode;
+use crate::api::http::response::{EarlyResponse, Response};
 use crate::api::native_types::cluster::{
     ChangeBody, CheckedMember, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange,
     Snapshot,
@@ -38,7 +38,7 @@ fn parse_body<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<T> {
 }
 
 /// Adds, removes or replaces members, or transfers leadership.
-pub(crate) async fn change(request: NativeRequest) -> NativeResult {
+pub(crate) async fn change(request: NativeRequest) -> NativeResult<Json<ChangeBody>> {
     let change: MembersChange = parse_body(&request)?;
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     let changed = request.app.node.change_membership(change.into(), deadline).await;
@@ -58,7 +58,7 @@ fn membership_error(request: &NativeRequest, error: &MembershipError) -> EarlyRe
 }
 
 /// Takes a Raft snapshot on this node.
-pub(crate) async fn snapshot(request: NativeRequest) -> NativeResult {
+pub(crate) async fn snapshot(request: NativeRequest) -> NativeResult<Json<Snapshot>> {
     let index = request.app.node.take_snapshot().await.map_err(|error| {
         request.error_page(StatusCode::INTERNAL_SERVER_ERROR, &format!("{error:#}"))
     })?;
@@ -66,7 +66,7 @@ pub(crate) async fn snapshot(request: NativeRequest) -> NativeResult {
 }
 
 /// Makes this node join another cluster.
-pub(crate) async fn join(request: NativeRequest) -> NativeResult {
+pub(crate) async fn join(request: NativeRequest) -> NativeResult<Json<ChangeBody>> {
     let Join { address, give_up_data } = parse_body(&request)?;
     let joined = request.app.node.join(&address, give_up_data).await;
     let (cluster, done) =
@@ -75,7 +75,7 @@ pub(crate) async fn join(request: NativeRequest) -> NativeResult {
 }
 
 /// Resolves a cluster ID conflict by keeping this node's data.
-pub(crate) async fn keep(request: NativeRequest) -> NativeResult {
+pub(crate) async fn keep(request: NativeRequest) -> NativeResult<Json<ChangeBody>> {
     let kept = request.app.node.keep_data().await;
     let done =
         kept.map_err(|error| request.error_page(StatusCode::CONFLICT, &error.to_string()))?;
@@ -83,12 +83,12 @@ pub(crate) async fn keep(request: NativeRequest) -> NativeResult {
 }
 
 /// Runs one of Nacos's Raft commands, with the response format of v1 and v2.
-pub(crate) async fn raft_command(request: NativeRequest) -> NativeResult {
+pub(crate) async fn raft_command(request: NativeRequest) -> NativeResult<Response> {
     Ok(raft_ops::handle(&request.app, request.body()).await)
 }
 
 /// Runs one of Nacos's Raft commands, with the response format of v3.
-pub(crate) async fn raft_command_v3(request: NativeRequest) -> NativeResult {
+pub(crate) async fn raft_command_v3(request: NativeRequest) -> NativeResult<Response> {
     Ok(raft_ops::handle_v3(&request.app, request.body()).await)
 }
 
@@ -120,7 +120,7 @@ impl ClusterStatus {
 ///
 /// Unless access control is enforced, anyone may read it, just as anyone may read Nacos's node
 /// lists. Only operators then see the alarms.
-pub(crate) async fn status(request: NativeRequest) -> NativeResult {
+pub(crate) async fn status(request: NativeRequest) -> NativeResult<Json<ClusterStatus>> {
     let node = &request.app.node;
     let is_operator = request.caller().is_enforced() || operator::is_operator(&request);
     let prefers_leader = backup::boolean_param(&request, "leader")?.unwrap_or(false);
@@ -186,7 +186,7 @@ pub(crate) fn describe(node: &Node) -> ClusterStatus {
 }
 
 /// Compares the state of the replicas.
-pub(crate) async fn check(request: NativeRequest) -> NativeResult {
+pub(crate) async fn check(request: NativeRequest) -> NativeResult<Json<ClusterCheck>> {
     let app = &request.app;
     if !app.node.can_compare() {
         let message = "cannot compare state at feature level 1: a member runs release 0.1 or has not \

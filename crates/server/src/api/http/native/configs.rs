@@ -16,12 +16,10 @@ pub(crate) mod validate;
 
 use std::sync::Arc;
 
-use serde_json::json;
-
 use crate::api::http::native::pipeline::parameters::{
     QueryParameters, ROW_LIMITS, SEPARATOR, decode_cursor, encode_cursor, invalid_cursor,
 };
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, UnusedEvidence};
@@ -34,7 +32,7 @@ use crate::domain::config::list::{
 use crate::domain::config::search::{ConfigFilter, NamespaceScope, TextMatcher, config_id};
 
 /// Lists configs.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ConfigList>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
@@ -50,7 +48,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
         is_conclusive: it.is_conclusive(),
         observation: it.observation.clone(),
     });
-    request.reply(&json!(ConfigList { total: page.total, configs, next, unused }))
+    request.reply(&ConfigList { total: page.total, configs, next, unused })
 }
 
 async fn unused_filter(

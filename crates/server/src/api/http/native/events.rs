@@ -17,7 +17,7 @@ use quorate_core::time::Revision;
 use tokio::time::{Instant, sleep};
 
 use crate::api::http::native::pipeline::parameters::{QueryParameters, SEPARATOR, invalid_cursor};
-use crate::api::http::native::pipeline::reply::{NativeResult, error_response, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, error_response, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
@@ -31,7 +31,7 @@ use crate::domain::config::long_poll::{self, HoldError};
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);
 
 /// Waits for changes of configs and services.
-pub(crate) async fn poll(request: NativeRequest) -> NativeResult {
+pub(crate) async fn poll(request: NativeRequest) -> NativeResult<Json<EventList>> {
     let (cursor, hold) = read(&request.parameters()?)?;
     let app = request.app.clone();
     let caller = request.caller().clone();

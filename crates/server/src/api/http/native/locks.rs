@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use quorate_core::time::Revision;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, failed, ok,
+    Json, NativeResult, bad_request, error_response, failed, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON};
@@ -26,9 +25,10 @@ struct AcquireRequest {
     ttl_ms: u64,
 }
 
-#[derive(Deserialize)]
+/// A held lock. Send it to `/quorate/v1/locks/renew` to keep the lock.
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct RenewRequest {
+pub(crate) struct LockLease {
     name: String,
     token: u64,
     ttl_ms: u64,
@@ -39,6 +39,18 @@ struct RenewRequest {
 struct ReleaseRequest {
     name: String,
     token: u64,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ReleasedLock {
+    name: String,
+}
+
+#[derive(Serialize)]
+struct LockConflict {
+    error: &'static str,
+    /// The holder, or null if the lock has been released since.
+    owner: Option<String>,
 }
 
 fn lock_failed(failure: &OperationError) -> EarlyResponse {
@@ -65,7 +77,7 @@ fn ttl(ttl_ms: u64) -> NativeResult<Duration> {
 }
 
 /// Acquires a lock, and returns its token.
-pub(crate) async fn acquire(request: NativeRequest) -> NativeResult {
+pub(crate) async fn acquire(request: NativeRequest) -> NativeResult<Json<LockLease>> {
     let app = &request.app;
     let AcquireRequest { name: text, owner, ttl_ms } = request.json()?;
     let name = request.caller().authorize(name(&text)?)?;
@@ -74,10 +86,10 @@ pub(crate) async fn acquire(request: NativeRequest) -> NativeResult {
         bad_request("owner must be 1 to 512 bytes long and contain no control characters")
     })?;
     match lock::acquire(&app.node, &name, request.caller(), &owner, ttl, app.deadline()).await {
-        Ok(token) => Ok(ok(&json!({"name": text, "token": token, "ttlMs": ttl_ms}))),
+        Ok(token) => Ok(ok(&LockLease { name: text, token: token.0, ttl_ms })),
         Err(OperationError::Exists { .. }) => {
             let owner = lock::owner(&app.node, &name);
-            let body = json!({"error": "the lock is already held", "owner": owner});
+            let body = LockConflict { error: "the lock is already held", owner };
             Err(Box::new(response::json(StatusCode::CONFLICT, &PLAIN_JSON, &body)))
         }
         Err(failure) => Err(lock_failed(&failure)),
@@ -85,22 +97,22 @@ pub(crate) async fn acquire(request: NativeRequest) -> NativeResult {
 }
 
 /// Extends the lease of a lock.
-pub(crate) async fn renew(request: NativeRequest) -> NativeResult {
+pub(crate) async fn renew(request: NativeRequest) -> NativeResult<Json<LockLease>> {
     let app = &request.app;
-    let RenewRequest { name: text, token, ttl_ms } = request.json()?;
+    let LockLease { name: text, token, ttl_ms } = request.json()?;
     let name = request.caller().authorize(name(&text)?)?;
     let ttl = ttl(ttl_ms)?;
     let renewed = lock::renew(&app.node, &name, Revision(token), ttl, app.deadline()).await;
     renewed.map_err(|failure| lock_failed(&failure))?;
-    Ok(ok(&json!({"name": text, "token": token, "ttlMs": ttl_ms})))
+    Ok(ok(&LockLease { name: text, token, ttl_ms }))
 }
 
 /// Releases a lock.
-pub(crate) async fn release(request: NativeRequest) -> NativeResult {
+pub(crate) async fn release(request: NativeRequest) -> NativeResult<Json<ReleasedLock>> {
     let app = &request.app;
     let ReleaseRequest { name: text, token } = request.json()?;
     let name = request.caller().authorize(name(&text)?)?;
     let released = lock::release(&app.node, &name, Revision(token), app.deadline()).await;
     released.map_err(|failure| lock_failed(&failure))?;
-    Ok(ok(&json!({"name": text})))
+    Ok(ok(&ReleasedLock { name: text }))
 }

@@ -1,8 +1,9 @@
 //! The steps that every route of `/quorate/v1` shares.
 //!
 //! A row of the route table names a handler, which is an
-//! `async fn(NativeRequest) -> NativeResult`, and its [`RouteOptions`]. [`NativeRoute::serve`] reads
-//! the body, calls the handler, and sets the `Quorate-Revision` and `Quorate-Stale` headers.
+//! `async fn(NativeRequest) -> NativeResult<Json<T>>`, and its [`RouteOptions`]. A stream, a download
+//! or a login can return a plain `Response`. [`NativeRoute::serve`] reads the body, calls the handler,
+//! and sets the `Quorate-Revision` and `Quorate-Stale` headers.
 //!
 //! - [`options`]: the properties of a row.
 //! - [`request`], [`parameters`], [`write_query`]: the input of a handler.
@@ -18,6 +19,7 @@ use std::any::type_name;
 use std::fmt;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use hyper::body::Body;
 
@@ -31,19 +33,20 @@ use crate::api::http::response::{Response, set_default_revision};
 
 /// A handler function. Each `async fn` has its own type, so the table holds them as trait objects.
 pub(crate) trait NativeHandler: Sync {
-    fn call(&self, request: NativeRequest) -> BoxFuture<'static, NativeResult>;
+    fn call(&self, request: NativeRequest) -> BoxFuture<'static, NativeResult<Response>>;
 
     /// Returns the path of the function.
     fn name(&self) -> &'static str;
 }
 
-impl<F, R> NativeHandler for F
+impl<F, R, T> NativeHandler for F
 where
     F: Fn(NativeRequest) -> R + Sync,
-    R: Future<Output = NativeResult> + Send + 'static,
+    R: Future<Output = NativeResult<T>> + Send + 'static,
+    T: Into<Response> + 'static,
 {
-    fn call(&self, request: NativeRequest) -> BoxFuture<'static, NativeResult> {
-        Box::pin(self(request))
+    fn call(&self, request: NativeRequest) -> BoxFuture<'static, NativeResult<Response>> {
+        Box::pin(self(request).map(|result| result.map(T::into)))
     }
 
     fn name(&self) -> &'static str {

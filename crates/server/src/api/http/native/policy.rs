@@ -12,7 +12,7 @@ use serde_json::json;
 
 use self::report::{DraftReport, PolicyReport};
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, failed, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::error_code::WithErrorCode;
@@ -48,7 +48,7 @@ fn parse_key(namespace: &str, group: &str, data_id: &str) -> NativeResult<GroupK
 }
 
 /// Reports the requirements of a namespace's policy.
-pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<PolicyReport<'static>>> {
     let app = &request.app;
     let malformed = |_: FormError| bad_request("the query string is malformed");
     let query = FormParams::parse(request.query(), Form::None);
@@ -81,13 +81,13 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult {
 }
 
 /// Validates an unpublished policy.
-pub(crate) async fn check(request: NativeRequest) -> NativeResult {
+pub(crate) async fn check(request: NativeRequest) -> NativeResult<Json<DraftReport>> {
     let bytes = request.body().len();
     let job = WORK_QUEUE.run(WorkClass::Draft, bytes, SMALL_MEMORY, move || check_draft(&request));
     job.await.map_err(|error| failed(&error.into()))?
 }
 
-fn check_draft(request: &NativeRequest) -> NativeResult {
+fn check_draft(request: &NativeRequest) -> NativeResult<Json<DraftReport>> {
     let app = &request.app;
     let caller = request.caller();
     let PolicyDraft { namespace, content } = request.json()?;
@@ -98,7 +98,7 @@ fn check_draft(request: &NativeRequest) -> NativeResult {
 }
 
 /// Adds a freeze to a namespace's policy.
-pub(crate) async fn freeze(request: NativeRequest) -> NativeResult {
+pub(crate) async fn freeze(request: NativeRequest) -> NativeResult<Json<FreezeResult>> {
     let app = &request.app;
     let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
     let sent: FreezeRequest = request.json()?;

@@ -12,14 +12,15 @@ use serde_json::json;
 
 use crate::api::http::nacos::config::publish_options::is_dry_run;
 use crate::api::http::native::changes::change_failed;
-use crate::api::http::native::pipeline::reply::{NativeResult, coded_error, scan_failed};
+use crate::api::http::native::pipeline::reply::{
+    Json, NativeError, NativeResult, coded_error, ok, scan_failed,
+};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::request::body;
 use crate::api::http::response::audit_subject::AuditSubject;
-use crate::api::http::response::budget::json_within_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response, set_revision};
+use crate::api::http::response::{EarlyResponse, set_revision};
 use crate::api::native_types::rollout::{OpenChangeList, OpenChangeRow, RolloutList, RolloutView};
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
@@ -40,8 +41,8 @@ pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
             .with_detail("kind", "rollout")
             .with_detail("name", &id.to_string()),
         RolloutError::Invalid { field, .. } => {
-            let body = json!({"error": error.to_string(), "field": field});
-            response::json(StatusCode::BAD_REQUEST, &PLAIN_JSON, &body)
+            NativeError { error: &error.to_string(), change: None, field: Some(field) }
+                .to_response(StatusCode::BAD_REQUEST)
                 .with_code(ApiErrorCode::InvalidRequest)
                 .with_detail("field", field)
         }
@@ -64,10 +65,6 @@ impl From<RolloutError> for EarlyResponse {
     fn from(error: RolloutError) -> Self {
         rollout_error(&error)
     }
-}
-
-fn respond(status: StatusCode, body: &impl Serialize) -> Response {
-    response::json(status, &PLAIN_JSON, body)
 }
 
 fn parse_query(parts: &Parts) -> Result<FormParams<'_>, RolloutError> {
@@ -101,10 +98,10 @@ async fn written(
     status: StatusCode,
     id: u64,
     warnings: Vec<String>,
-) -> Result<Response, RolloutError> {
+) -> Result<Json<RolloutView>, RolloutError> {
     let redelivery = recovery::redelivery(&request.app.node, request.caller(), id).await;
     ActionContext::with_current(&request.app.node, request.caller(), |context| {
-        Ok(respond(
+        Ok(Json::with_status(
             status,
             &RolloutView { redelivery, warnings, ..view::detail(context, &context.find(id)?) },
         ))
@@ -112,7 +109,7 @@ async fn written(
 }
 
 /// Creates a rollout.
-pub(crate) async fn create(mut request: NativeRequest) -> NativeResult {
+pub(crate) async fn create(mut request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     reject_dry_run(&request.parts)?;
     let buffered = request.take_body();
     let app = &request.app;
@@ -129,72 +126,69 @@ pub(crate) async fn create(mut request: NativeRequest) -> NativeResult {
         create::create(&app.node, request.caller(), new_rollout, app.deadline()).await?;
     // The request body has config content, which must not reach the audit log.
     let subject = json!({"id": rollout.id, "namespace": rollout.namespace, "dryRun": is_dry_run});
-    let mut response = if rollout.id == 0 {
+    let response = if rollout.id == 0 {
         let stored = StoredRollout { rollout, revision: Revision(0), phase_revision: Revision(0) };
         let view = ActionContext::with_current(&app.node, request.caller(), |context| {
             view::detail(context, &stored)
         });
-        respond(StatusCode::OK, &RolloutView { actions: Vec::new(), warnings, ..view })
+        ok(&RolloutView { actions: Vec::new(), warnings, ..view })
     } else {
         let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
         written(&request, status, rollout.id, warnings).await?
     };
     let subject = AuditSubject::from_body(&request.client, subject.to_string().as_bytes());
-    AuditSubject::attach(subject, &mut response);
-    Ok(response)
+    Ok(response.audited(subject))
 }
 
-pub(crate) async fn abort(request: NativeRequest) -> NativeResult {
+pub(crate) async fn abort(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Abort).await
 }
 
-pub(crate) async fn approve(request: NativeRequest) -> NativeResult {
+pub(crate) async fn approve(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Approve).await
 }
 
-pub(crate) async fn pause(request: NativeRequest) -> NativeResult {
+pub(crate) async fn pause(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Pause).await
 }
 
-pub(crate) async fn promote(request: NativeRequest) -> NativeResult {
+pub(crate) async fn promote(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Promote).await
 }
 
-pub(crate) async fn reject(request: NativeRequest) -> NativeResult {
+pub(crate) async fn reject(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Reject).await
 }
 
-pub(crate) async fn resume(request: NativeRequest) -> NativeResult {
+pub(crate) async fn resume(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Resume).await
 }
 
-pub(crate) async fn revert(request: NativeRequest) -> NativeResult {
+pub(crate) async fn revert(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     act(&request, RolloutAction::Revert).await
 }
 
 /// Takes an action on the rollout in the path, and returns the rollout.
-async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult {
+async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult<Json<RolloutView>> {
     let app = &request.app;
     reject_dry_run(&request.parts)?;
     let id = parse_id(&request.parts)?;
     let ip = request.author_address();
     let action = request::action(id, action, request.body(), request.caller(), ip)?;
     take_action(&app.node, &app.rollouts, &action, app.deadline()).await?;
-    let mut response = written(request, StatusCode::OK, id, Vec::new()).await?;
-    AuditSubject::attach(AuditSubject::from_body(&request.client, request.body()), &mut response);
-    Ok(response)
+    let response = written(request, StatusCode::OK, id, Vec::new()).await?;
+    Ok(response.audited(AuditSubject::from_body(&request.client, request.body())))
 }
 
 /// Returns the response to a query, with the revision of the state that it read.
-fn queried(app: &App, context: ActionContext<'_>, body: &impl Serialize) -> Response {
-    let mut response = json_within_budget(app, &PLAIN_JSON, body)
-        .unwrap_or_else(|failure| *change_failed(&failure));
+fn queried<T: Serialize>(app: &App, context: ActionContext<'_>, body: &T) -> NativeResult<Json<T>> {
+    let mut response = Json::within_budget(app, body)?;
     set_revision(response.headers_mut(), context.state.header().revision);
-    response
+    Ok(response)
 }
 
 /// Lists rollouts.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<RolloutList>> {
     let caller = request.caller().clone();
     let (filter, limit) = {
         let query = parse_query(&request.parts)?;
@@ -210,11 +204,11 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
             queried(app, context, &RolloutList { rollouts, next })
         })
     });
-    scan.await
+    scan.await?
 }
 
 /// Lists the configs that open rollouts change.
-pub(crate) async fn open_changes(request: NativeRequest) -> NativeResult {
+pub(crate) async fn open_changes(request: NativeRequest) -> NativeResult<Json<OpenChangeList>> {
     let caller = request.caller().clone();
     let (namespace, is_local) = {
         let query = parse_query(&request.parts)?;
@@ -235,11 +229,11 @@ pub(crate) async fn open_changes(request: NativeRequest) -> NativeResult {
             queried(app, context, &OpenChangeList { changes: found.into_iter().map(row).collect() })
         })
     });
-    scan.await
+    scan.await?
 }
 
 /// Returns one rollout.
-pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
     let app = &request.app;
     let id = parse_id(&request.parts)?;
     let (has_diff, is_revealed) = {
@@ -252,7 +246,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult {
     let redelivery = recovery::redelivery(&app.node, &caller, id).await;
     let actor = request.actor();
     let render = move |app: &App| {
-        ActionContext::with_current(&app.node, &caller, |context| -> Result<_, RolloutError> {
+        ActionContext::with_current(&app.node, &caller, |context| {
             // The rollout may have advanced while the leader was queried.
             let stored = context.find(id)?;
             let mut view = RolloutView { redelivery, ..view::detail(context, &stored) };
@@ -263,11 +257,11 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult {
                 let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
                 view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
             }
-            Ok(queried(app, context, &view))
+            queried(app, context, &view)
         })
     };
     if !has_diff {
-        return Ok(render(app)?);
+        return render(app);
     }
-    Ok(app.scan_documents(move |app, _| render(app)).await.map_err(scan_failed)??)
+    app.scan_documents(move |app, _| render(app)).await.map_err(scan_failed)?
 }

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use quorate_core::naming::{DEFAULT_CLUSTER, InstanceAddress, Metadata, ServiceKey};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::clients::closest_match;
 use crate::api::http::native::pipeline::parameters::{
     QueryParameters, ROW_LIMITS, malformed, service_key,
 };
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, failed, ok,
+    Json, NativeResult, bad_request, error_response, failed, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
@@ -29,7 +28,9 @@ use crate::domain::discovery::search::{
     self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
 };
 use crate::domain::discovery::subscribe::{self, Subscriber};
-use crate::domain::discovery::timeline::query::{self as timeline, MAX_LISTED_EVENTS};
+use crate::domain::discovery::timeline::query::{
+    self as timeline, MAX_LISTED_EVENTS, ServiceEventList,
+};
 use crate::domain::discovery::{NamingError, draining, unhealthy_cause};
 use crate::domain::operation::peer_query::NodeScope;
 use crate::platform::clock;
@@ -38,19 +39,12 @@ const DEFAULT_LISTED_EVENTS: usize = 500;
 /// Maximum number of instances in one update.
 const MAX_UPDATED_INSTANCES: usize = 1000;
 
-/// Renders one page of a list, with the rows in the field `name`.
-fn render_slice<T>(name: &str, slice: ListSlice<T>, row: impl Fn(T) -> Value) -> Value {
-    let ListSlice { total, items, next } = slice;
-    let rows: Vec<Value> = items.into_iter().map(row).collect();
-    json!({"total": total, name: rows, "next": next.map(|next| next.to_string())})
-}
-
 fn slice_bounds(parameters: &QueryParameters<'_>) -> NativeResult<(usize, usize)> {
     Ok((parameters.position()?, parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?))
 }
 
 /// Lists services.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ServiceList>> {
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
     let (skip, max) = slice_bounds(parameters)?;
@@ -68,11 +62,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
         .scan(move |app, cancellation| search::find(&app.naming, &caller, &filter, cancellation))
         .await?;
     let ListSlice { total, items, next } = found.map(service_row);
-    request.reply(&json!(ServiceList {
-        total,
-        services: items,
-        next: next.map(|next| next.to_string())
-    }))
+    request.reply(&ServiceList { total, services: items, next: next.map(|next| next.to_string()) })
 }
 
 fn service_row(summary: ServiceSummary) -> ServiceRow {
@@ -142,7 +132,7 @@ async fn not_found(request: &NativeRequest, key: &Allowed<Read, ServiceKey>) -> 
 }
 
 /// Lists the instances of a service.
-pub(crate) async fn instances(request: NativeRequest) -> NativeResult {
+pub(crate) async fn instances(request: NativeRequest) -> NativeResult<Json<InstanceList>> {
     let app = &request.app;
     let caller = request.caller();
     let parameters = &request.parameters()?;
@@ -179,16 +169,16 @@ pub(crate) async fn instances(request: NativeRequest) -> NativeResult {
             && protected.contains(it.cluster()),
         overrides: draining::overrides(&app.node, &key, it),
     });
-    request.reply(&json!(InstanceList {
+    request.reply(&InstanceList {
         total,
         instances: rows.collect(),
         next: next.map(|next| next.to_string()),
         service: Some(service_row(search::summarize(&app.naming, caller, &service))),
-    }))
+    })
 }
 
 /// Returns the timeline of a service.
-pub(crate) async fn events(request: NativeRequest) -> NativeResult {
+pub(crate) async fn events(request: NativeRequest) -> NativeResult<Json<ServiceEventList>> {
     let caller = request.caller();
     let parameters = &request.parameters()?;
     let key = authorized_service(caller, parameters)?;
@@ -198,7 +188,7 @@ pub(crate) async fn events(request: NativeRequest) -> NativeResult {
     let since_ms = since.map_or(0, time::ZonedTime::unix_ms);
     let limit = parameters.number("limit", DEFAULT_LISTED_EVENTS, MAX_LISTED_EVENTS)?;
     match timeline::list(&request.app.naming, caller, &key, since_ms, limit).await {
-        Some(list) => request.reply(&json!(list)),
+        Some(list) => request.reply(&list),
         None => Err(not_found(&request, &key).await),
     }
 }
@@ -231,7 +221,9 @@ fn default_cluster() -> Box<str> {
 }
 
 /// Updates instances of a service.
-pub(crate) async fn update_instances(request: NativeRequest) -> NativeResult {
+pub(crate) async fn update_instances(
+    request: NativeRequest,
+) -> NativeResult<Json<InstancesUpdated>> {
     let app = &request.app;
     let caller = request.caller();
     let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
@@ -272,17 +264,40 @@ pub(crate) async fn update_instances(request: NativeRequest) -> NativeResult {
     Ok(ok(&InstancesUpdated { revision: revision.0, instances: addresses.len() }))
 }
 
+/// The response of `GET /quorate/v1/services/subscribers`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SubscriberPage {
+    total: usize,
+    subscribers: Vec<SubscriberRow>,
+    next: Option<String>,
+    silent_nodes: usize,
+}
+
+#[derive(Serialize)]
+struct SubscriberRow {
+    ip: String,
+    port: u16,
+    app: String,
+    agent: String,
+    clusters: String,
+}
+
 /// Lists the subscribers of a service.
-pub(crate) async fn subscribers(request: NativeRequest) -> NativeResult {
+pub(crate) async fn subscribers(request: NativeRequest) -> NativeResult<Json<SubscriberPage>> {
     let parameters = &request.parameters()?;
     let key = authorized_service(request.caller(), parameters)?;
     let (skip, max) = slice_bounds(parameters)?;
     let (all, unreachable) =
         subscribe::list_subscribers(&request.app.node, &key, NodeScope::All).await;
-    let row = |Subscriber { client: _, ip, port, agent, app, clusters }| json!({"ip": ip, "port": port, "app": app, "agent": agent, "clusters": clusters});
-    let mut body = render_slice("subscribers", ListSlice::select(all, skip, max), row);
-    if let Some(body) = body.as_object_mut() {
-        body.insert("silentNodes".to_owned(), unreachable.into());
-    }
-    request.reply(&body)
+    let row = |Subscriber { client: _, ip, port, agent, app, clusters }| SubscriberRow {
+        ip,
+        port,
+        app,
+        agent,
+        clusters,
+    };
+    let ListSlice { total, items, next } = ListSlice::select(all, skip, max).map(row);
+    let next = next.map(|next| next.to_string());
+    request.reply(&SubscriberPage { total, subscribers: items, next, silent_nodes: unreachable })
 }

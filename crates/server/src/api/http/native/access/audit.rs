@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::{EarlyResponse, error_page, malformed};
 use crate::audit::AuditFilter;
 use crate::audit::paging::{AuditCursor, AuditPaging};
 use crate::codec::form::{Form, FormParams};
-use crate::domain::access::audit;
+use crate::domain::access::audit::{self, AuditPage, ClusterAuditCheck};
 use crate::platform::clock;
 use crate::settings::duration;
 
 const DAY: Duration = Duration::from_hours(24);
 
 /// Lists the records that match filters such as `since=24h` and `user`.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<AuditPage>> {
     let AuditQuery { filter, paging } = parse_query(request.query(), request.path())?;
     Ok(ok(&audit::list(&request.app.node, filter, paging).await))
 }
 
 /// Verifies the audit log's hash chain.
-pub(crate) async fn check(request: NativeRequest) -> NativeResult {
+pub(crate) async fn check(request: NativeRequest) -> NativeResult<Json<ClusterAuditCheck>> {
     Ok(ok(&audit::check(&request.app.node).await))
 }
 

@@ -2,15 +2,16 @@
 //! read.
 
 use quorate_core::key::PUBLIC_NAMESPACE;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::api::http::native::pipeline::parameters::QueryParameters;
-use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::reply::{Json, NativeResult};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::client_address;
 use crate::api::native_types::access::{CallerInfo, NamespacePermissions};
 use crate::auth::{Action, Area, AuthState, Caller, Resource, ResourceKind, ResourcePath};
-use crate::domain::cluster::resource_counts::{self, Counts};
+use crate::domain::cluster::resource_counts::{self, Counts, NamespaceCounts};
 use crate::domain::namespace;
 
 /// The actions that apply to every kind of resource.
@@ -30,7 +31,7 @@ fn actions_for(caller: &Caller, kind: ResourceKind) -> &'static [Action] {
 }
 
 /// Returns the caller's identity and permissions.
-pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<CallerInfo>> {
     let app = &request.app;
     let principal = request.caller();
     let mode = match app.auth.auth_state() {
@@ -77,7 +78,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult {
         is_administered: principal.administers(id),
     };
     let permissions = namespaces.keys().map(|id| (id.clone(), by_type(id))).collect();
-    request.reply(&json!(CallerInfo {
+    request.reply(&CallerInfo {
         user: principal.user().unwrap_or_default().to_owned(),
         is_admin: principal.is_admin() || !principal.is_enforced() && is_here,
         mode: mode.to_owned(),
@@ -87,7 +88,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult {
         permissions,
         locks: on_kind(PUBLIC_NAMESPACE, ResourceKind::Lock),
         ai_registry: app.ai_settings.is_enabled,
-    }))
+    })
 }
 
 fn permitted_actions(principal: &Caller, key: &impl Resource) -> String {
@@ -113,8 +114,22 @@ fn key_permissions(
     has_key.then(|| parameters.key().map(|key| permitted_actions(principal, &key))).transpose()
 }
 
+/// The response of `GET /quorate/v1/counts`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct CountsReport {
+    configs: usize,
+    services: usize,
+    instances: usize,
+    healthy_instances: usize,
+    /// Null, like `reachableNodes`, unless the caller may read `cluster/members`.
+    nodes: Option<usize>,
+    reachable_nodes: Option<usize>,
+    namespaces: Vec<NamespaceCounts>,
+}
+
 /// Counts the resources that the caller can read.
-pub(crate) async fn counts(request: NativeRequest) -> NativeResult {
+pub(crate) async fn counts(request: NativeRequest) -> NativeResult<Json<CountsReport>> {
     let principal = request.caller().clone();
     let may_read = principal.can_in_area(Area::Members, Action::Read);
     let status = request.app.node.status();
@@ -125,13 +140,13 @@ pub(crate) async fn counts(request: NativeRequest) -> NativeResult {
         })
         .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;
-    request.reply(&json!({
-        "configs": configs,
-        "services": services,
-        "instances": instances,
-        "healthyInstances": healthy_instances,
-        "nodes": may_read.then_some(status.members.len()),
-        "reachableNodes": may_read.then_some(reachable),
-        "namespaces": namespaces,
-    }))
+    request.reply(&CountsReport {
+        configs,
+        services,
+        instances,
+        healthy_instances,
+        nodes: may_read.then_some(status.members.len()),
+        reachable_nodes: may_read.then_some(reachable),
+        namespaces,
+    })
 }

@@ -3,14 +3,13 @@
 
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderValue, LOCATION, ORIGIN, REFERRER_POLICY};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
 use super::session::{require_console, start_session};
 use crate::api::http::console::request::{CONSOLE, ConsoleRequest};
 use crate::api::http::nacos::login::{audit_login, login_response};
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::client_address;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
@@ -19,7 +18,9 @@ use crate::api::http::response::{
 };
 use crate::api::state::App;
 use crate::audit::Actor;
-use crate::auth::{AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, OidcLoginError};
+use crate::auth::{
+    AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, LoginRedirect, OidcLoginError,
+};
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::access::oidc_refresh;
 
@@ -29,13 +30,18 @@ struct BeginLoginRequest {
     issuer: String,
 }
 
+#[derive(Serialize)]
+pub(crate) struct LoginIssuers {
+    issuers: Vec<String>,
+}
+
 /// Lists the OIDC providers that users can log in with.
-pub(crate) async fn issuers(request: NativeRequest) -> NativeResult {
-    Ok(ok(&json!({"issuers": request.app.auth.login_issuers()})))
+pub(crate) async fn issuers(request: NativeRequest) -> NativeResult<Json<LoginIssuers>> {
+    Ok(ok(&LoginIssuers { issuers: request.app.auth.login_issuers() }))
 }
 
 /// Starts a login with one provider.
-pub(crate) async fn begin(request: NativeRequest) -> NativeResult {
+pub(crate) async fn begin(request: NativeRequest) -> NativeResult<Json<LoginRedirect>> {
     let app = &request.app;
     let requested: OidcRequest<BeginLoginRequest> = read(&request)?;
     let redirect = app.auth.begin_login(&requested.body.issuer, &requested.base_url).await;
@@ -44,7 +50,7 @@ pub(crate) async fn begin(request: NativeRequest) -> NativeResult {
 }
 
 /// Completes a login with the provider's authorization response.
-pub(crate) async fn end(request: NativeRequest) -> NativeResult {
+pub(crate) async fn end(request: NativeRequest) -> NativeResult<Response> {
     let app = &request.app;
     let parts = &request.parts;
     let peer = request.client.peer;
@@ -71,7 +77,7 @@ pub(crate) async fn end(request: NativeRequest) -> NativeResult {
         Ok((name, logged_in)) => {
             audit_login(app, peer, parts, &name, true);
             if let Some(console) = console {
-                return start_session(app, &console, parts, &name, &logged_in);
+                return start_session(app, &console, parts, &name, &logged_in).map(Response::from);
             }
             let LoggedIn { token, ttl, is_admin } = logged_in;
             Ok(login_response(&name, &token, ttl, is_admin))

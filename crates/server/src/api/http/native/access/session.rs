@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::api::http::console::request::{CONSOLE, ConsoleRequest};
 use crate::api::http::console::session_cookie::{SessionCookie, cluster_tag};
 use crate::api::http::nacos::login::{self, LoginOutcome};
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{Response, STARTING, error_page, unavailable};
+use crate::api::http::response::{STARTING, error_page, unavailable};
 use crate::api::state::App;
 use crate::audit::{Actor, AuditEvent, Outcome};
 use crate::auth::{AuthUnavailable, Credentials, LoggedIn};
@@ -26,9 +26,9 @@ struct PasswordLogin {
 }
 
 #[derive(Serialize)]
-struct SessionBody<'a> {
+pub(crate) struct SessionBody {
     /// The logged-in user, or `None` if the request has no valid session.
-    user: Option<&'a str>,
+    user: Option<String>,
     /// A hash that identifies the cluster. It lets the console detect that two URL paths lead to
     /// the same cluster.
     cluster: String,
@@ -56,12 +56,12 @@ pub(in crate::api::http) fn require_console(parts: &Parts) -> NativeResult<Conso
     })
 }
 
-fn session_response(app: &App, user: Option<&str>) -> Response {
-    ok(&SessionBody { user, cluster: cluster_tag(app) })
+fn session_response(app: &App, user: Option<&str>) -> Json<SessionBody> {
+    ok(&SessionBody { user: user.map(str::to_owned), cluster: cluster_tag(app) })
 }
 
 /// Returns the logged-in user, if any.
-pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<SessionBody>> {
     let app = &request.app;
     let parts = &request.parts;
     let console = &require_console(parts)?;
@@ -76,7 +76,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult {
 }
 
 /// Logs in with a password, and sets the session cookie.
-pub(crate) async fn log_in(request: NativeRequest) -> NativeResult {
+pub(crate) async fn log_in(request: NativeRequest) -> NativeResult<Json<SessionBody>> {
     let app = &request.app;
     let parts = &request.parts;
     let console = &require_console(parts)?;
@@ -101,7 +101,7 @@ pub(in crate::api::http) fn start_session(
     parts: &Parts,
     user: &str,
     logged_in: &LoggedIn,
-) -> NativeResult {
+) -> NativeResult<Json<SessionBody>> {
     let sealed = app.auth.seal_console_session(user, logged_in).ok_or(AuthUnavailable)?;
     let mut response = session_response(app, Some(user));
     let cookie = SessionCookie::new(app, console, &parts.headers);
@@ -114,7 +114,7 @@ pub(in crate::api::http) fn start_session(
 }
 
 /// Ends the session. The browser deletes the cookie even if the logout cannot be replicated.
-pub(crate) async fn log_out(request: NativeRequest) -> NativeResult {
+pub(crate) async fn log_out(request: NativeRequest) -> NativeResult<Json<SessionBody>> {
     let app = &request.app;
     let parts = &request.parts;
     let console = &require_console(parts)?;
@@ -135,7 +135,9 @@ pub(crate) async fn log_out(request: NativeRequest) -> NativeResult {
             outcome: if result.is_ok() { Outcome::Done } else { Outcome::Failed },
         });
         if let Err(failure) = result {
-            response = *request.failure_page(&failure);
+            let mut rejection = request.failure_page(&failure);
+            cookie.remove(rejection.headers_mut());
+            return Err(rejection);
         }
     }
     cookie.remove(response.headers_mut());

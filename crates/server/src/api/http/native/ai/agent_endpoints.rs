@@ -5,15 +5,16 @@ use quorate_core::key::NamespaceId;
 
 use super::mcp::{ai_failed, invalid};
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::set_revision;
 use crate::codec::form::{Form, FormError, FormParams};
-use crate::domain::ai::agent::{layout, query};
+use crate::domain::ai::agent::layout;
+use crate::domain::ai::agent::query::{self, LiveEndpoints};
 use crate::domain::config::await_consistency;
 
 /// Lists an agent's live endpoints.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<LiveEndpoints>> {
     let app = &request.app;
     let caller = request.caller();
     let malformed = |_: FormError| invalid(&"the query string is malformed");

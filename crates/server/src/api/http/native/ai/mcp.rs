@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, ok, scan_failed,
+    Json, NativeResult, bad_request, error_response, ok, scan_failed,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
@@ -33,7 +33,7 @@ use crate::domain::config::{await_consistency, read_note};
 const MAX_UPDATE_BYTES: usize = 16 << 10;
 
 #[derive(Serialize)]
-struct VersionDiff {
+pub(crate) struct VersionDiff {
     namespace: String,
     name: String,
     from: String,
@@ -86,7 +86,7 @@ fn server_name(namespace: &str, name: &str) -> NativeResult<AiName> {
 }
 
 /// Compares the tools of two versions.
-pub(crate) async fn diff(request: NativeRequest) -> NativeResult {
+pub(crate) async fn diff(request: NativeRequest) -> NativeResult<Json<VersionDiff>> {
     let app = &request.app;
     let malformed = |_: FormError| invalid(&"the query string is malformed");
     let query = FormParams::parse(request.query(), Form::None);
@@ -132,7 +132,7 @@ fn compare_versions(
 }
 
 /// Promotes, enables or disables a version or a tool.
-pub(crate) async fn update(request: NativeRequest) -> NativeResult {
+pub(crate) async fn update(request: NativeRequest) -> NativeResult<Json<McpUpdateResult>> {
     let app = &request.app;
     let query = WriteQuery::parse(&request.parts).map_err(|reason| invalid(&reason))?;
     let McpUpdateRequest {

@@ -7,10 +7,9 @@ use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
 use quorate_core::content::ContentType;
 use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
-use serde_json::json;
 
 use crate::api::http::native::changes::{change_error, change_failed};
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::native::policy::emergency;
@@ -45,7 +44,7 @@ async fn catch_up(app: &App) -> NativeResult<()> {
 }
 
 /// Plans a point-in-time restore.
-pub(crate) async fn plan(request: NativeRequest) -> NativeResult {
+pub(crate) async fn plan(request: NativeRequest) -> NativeResult<Json<RestorePlanReport>> {
     let caller = request.caller().clone();
     let RestorePlanRequest { namespace, all, group, revision, time, prune } = request.json()?;
     if namespace.is_some() == all {
@@ -69,7 +68,7 @@ pub(crate) async fn plan(request: NativeRequest) -> NativeResult {
     let scope = RestoreScope { namespace, group, prunes: prune };
     let planned = request.scan(move |app, cancellation| {
         restore::plan_on(&app.node, &caller, &scope, target, cancellation)
-            .map(|it| json!(render(it, app.node.cluster_id().map(HexId))))
+            .map(|it| render(it, app.node.cluster_id().map(HexId)))
     });
     let plan = planned.await?.map_err(|reason| target_error(&reason))?;
     request.reply(&plan)
@@ -173,7 +172,7 @@ fn batch_error(error: &RestoreBatchError) -> EarlyResponse {
 }
 
 /// Applies one batch of a restore.
-pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
+pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<RestoreResult>> {
     let app = &request.app;
     let caller = request.caller();
     let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
@@ -221,7 +220,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
         } else {
             atomic_changes::change_with(node, items, options, deadline).await.map(|it| it.revision)
         };
-        return request.reply(&json!(RestoreResult {
+        return Ok(ok(&RestoreResult {
             revision: revision.map_err(|failure| write_error(app, &failure, &expected))?.0,
             changes: count,
             rollout: None,
@@ -252,12 +251,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
         })?;
     let revision = app.node.store().revision().0;
     let rollout = (!batch.dry_run).then_some(created.rollout.id);
-    request.reply(&json!(RestoreResult {
-        revision,
-        changes: count,
-        rollout,
-        warnings: created.warnings
-    }))
+    Ok(ok(&RestoreResult { revision, changes: count, rollout, warnings: created.warnings }))
 }
 
 fn write_error(

@@ -6,7 +6,7 @@ use quorate_core::time::Revision;
 use serde::Deserialize;
 
 use super::{change_error, change_failed, done};
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::policy::emergency;
 use crate::api::native_types::config::ChangesResult;
@@ -35,7 +35,7 @@ struct RollbackRequest {
 }
 
 /// Reverts a revision or a history entry.
-pub(crate) async fn apply(request: NativeRequest) -> NativeResult {
+pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<ChangesResult>> {
     let app = &request.app;
     let caller = request.caller();
     let rollback: RollbackRequest = request.json()?;

@@ -4,10 +4,9 @@ use std::collections::HashSet;
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
-use serde_json::json;
 
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::services::authorized_service;
 use crate::api::native_types::usage::{
@@ -26,14 +25,14 @@ use crate::domain::discovery::search::{self, ServiceStatus};
 const BATCH_READERS: usize = 3;
 
 /// Lists the readers of a config.
-pub(crate) async fn readers_of_one(request: NativeRequest) -> NativeResult {
+pub(crate) async fn readers_of_one(request: NativeRequest) -> NativeResult<Json<ReadersReport>> {
     let parameters = &request.parameters()?;
     let limit = parameters.number("limit", ROW_LIMITS.0, MAX_CLIENT_ROWS)?;
     report_readers(&request, vec![parameters.key()?], limit).await
 }
 
 /// Lists the last readers of several configs.
-pub(crate) async fn readers_of_many(request: NativeRequest) -> NativeResult {
+pub(crate) async fn readers_of_many(request: NativeRequest) -> NativeResult<Json<ReadersReport>> {
     let ReadersRequest { configs } = request.json()?;
     if !(1..=MAX_READERS_CONFIGS).contains(&configs.len()) {
         let text = format!("configs must have between 1 and {MAX_READERS_CONFIGS} entries");
@@ -48,12 +47,12 @@ async fn report_readers(
     request: &NativeRequest,
     keys: Vec<GroupKey>,
     limit: usize,
-) -> NativeResult {
+) -> NativeResult<Json<ReadersReport>> {
     let caller = request.caller();
     let keys = caller.authorize_all(keys)?;
     let (uses, observation) = readers::describe(&request.app.node, caller, &keys, limit).await;
     let rows = keys.iter().zip(uses).map(|(key, usage)| ConfigUseRow { name: key.into(), usage });
-    request.reply(&json!(ReadersReport { configs: rows.collect(), observation }))
+    request.reply(&ReadersReport { configs: rows.collect(), observation })
 }
 
 /// Returns the status of a service, unless it neither exists nor is listed as down.
@@ -64,7 +63,7 @@ fn status_of(app: &App, caller: &Caller, key: &ServiceKey) -> Option<ServiceStat
 }
 
 /// Lists the callers and dependencies of a service.
-pub(crate) async fn callers_of(request: NativeRequest) -> NativeResult {
+pub(crate) async fn callers_of(request: NativeRequest) -> NativeResult<Json<CallersReport>> {
     let app = &request.app;
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
@@ -91,13 +90,13 @@ pub(crate) async fn callers_of(request: NativeRequest) -> NativeResult {
         .collect();
     let total = callers.len();
     callers.truncate(limit);
-    request.reply(&json!(CallersReport {
+    request.reply(&CallersReport {
         exists,
         total,
         callers,
         applications,
         dependencies,
         is_cut,
-        observation
-    }))
+        observation,
+    })
 }

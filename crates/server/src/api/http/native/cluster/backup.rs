@@ -4,10 +4,12 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{EarlyResponse, error_page, malformed, missing, respond};
+use crate::api::http::response::{
+    EarlyResponse, Response, error_page, malformed, missing, respond,
+};
 use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
 use crate::codec::boolean;
 use crate::codec::form::{Form, FormParams};
@@ -41,7 +43,7 @@ pub(super) fn boolean_param(
 }
 
 /// Creates a backup. With `stale=true`, it needs no leader.
-pub(crate) async fn begin(request: NativeRequest) -> NativeResult {
+pub(crate) async fn begin(request: NativeRequest) -> NativeResult<Json<BackupInfo>> {
     let app = &request.app;
     let is_stale = boolean_param(&request, "stale")?.unwrap_or(false);
     if is_stale && !app.node.has_state() {
@@ -73,7 +75,7 @@ pub(crate) async fn begin(request: NativeRequest) -> NativeResult {
 }
 
 /// Returns a byte range of a backup.
-pub(crate) async fn download(request: NativeRequest) -> NativeResult {
+pub(crate) async fn download(request: NativeRequest) -> NativeResult<Response> {
     let BackupRange { name, offset, length } = BackupRange::parse(request.query(), request.path())?;
     let read = request.app.node.read_backup(&name, offset, length).await;
     let bytes = read.map_err(|error| backup_error(&request, &error))?;

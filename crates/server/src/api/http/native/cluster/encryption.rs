@@ -6,7 +6,7 @@ use quorate_raft::encryption::report::Leftover;
 use quorate_raft::encryption::rotation::MemberKeys;
 
 use super::parse_body;
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::ApiErrorCode;
 use crate::api::native_types::encryption::{
@@ -16,7 +16,7 @@ use crate::domain::cluster::backup::status::retained_key_ids;
 use crate::domain::cluster::encryption::{self, NodeEncryptionState, RotateKeyError};
 
 /// Reports on encryption at rest.
-pub(crate) async fn status(request: NativeRequest) -> NativeResult {
+pub(crate) async fn status(request: NativeRequest) -> NativeResult<Json<EncryptionStatus>> {
     let app = &request.app;
     let members = app.node.member_keys().await;
     // Read the active key last, so that no member can have seen a newer one than this node had.
@@ -63,7 +63,7 @@ fn describe(active: Option<&KeyFingerprint>, member: MemberKeys) -> NodeEncrypti
 }
 
 /// Changes the active key. It responds when the new key is active, before any file is rewritten.
-pub(crate) async fn rotate(request: NativeRequest) -> NativeResult {
+pub(crate) async fn rotate(request: NativeRequest) -> NativeResult<Json<KeyRotated>> {
     let app = &request.app;
     let RotateKey { key_id } = parse_body(&request)?;
     match encryption::rotate(&app.node, &key_id, app.deadline()).await {

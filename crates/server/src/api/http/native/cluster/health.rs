@@ -2,13 +2,13 @@
 
 use quorate_core::key::NamespaceId;
 use serde::Serialize;
-use serde_json::json;
 
-use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::reply::{Json, NativeResult};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::client_address;
 use crate::auth::AuthState;
-use crate::domain::cluster::health::{self, AlarmDetail, MemberLag};
+use crate::domain::cluster::health::{self, AlarmDetail, ClusterHealth, MemberLag};
+use crate::domain::cluster::problems::report::ProblemReport;
 use crate::domain::cluster::problems::{self, ProblemQuery};
 use crate::domain::cluster::traffic_history::{self, TrafficPoint};
 
@@ -20,13 +20,13 @@ fn is_trusted(request: &NativeRequest) -> bool {
 }
 
 /// Reports the quorum and the alarms.
-pub(crate) async fn show(request: NativeRequest) -> NativeResult {
+pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<ClusterHealth>> {
     let detail = AlarmDetail::new(request.caller(), is_trusted(&request));
-    request.reply(&json!(health::health(&request.app.node, detail)))
+    request.reply(&health::health(&request.app.node, detail))
 }
 
 /// Lists the problems of the cluster, its services and its clients.
-pub(crate) async fn problems(request: NativeRequest) -> NativeResult {
+pub(crate) async fn problems(request: NativeRequest) -> NativeResult<Json<ProblemReport>> {
     let app = &request.app;
     let namespace = request.parameters()?.namespace()?;
     let query = ProblemQuery {
@@ -40,31 +40,31 @@ pub(crate) async fn problems(request: NativeRequest) -> NativeResult {
         has_scheduled_backups: app.backup.is_some(),
     };
     let report = problems::list(&query).await;
-    request.reply(&json!(report))
+    request.reply(&report)
 }
 
 /// The response of `GET /quorate/v1/cluster/replication`.
 #[derive(Serialize)]
-struct ReplicationReport {
+pub(crate) struct ReplicationReport {
     nodes: Vec<MemberLag>,
 }
 
 /// Reports each member's replication lag.
-pub(crate) async fn replication(request: NativeRequest) -> NativeResult {
+pub(crate) async fn replication(request: NativeRequest) -> NativeResult<Json<ReplicationReport>> {
     let nodes = health::replication_lag(&request.app.node).await;
-    request.reply(&json!(ReplicationReport { nodes }))
+    request.reply(&ReplicationReport { nodes })
 }
 
 /// The response of `GET /quorate/v1/series`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct TrafficReport {
+pub(crate) struct TrafficReport {
     interval_ms: u64,
     points: Vec<TrafficPoint>,
 }
 
 /// Returns this node's recent traffic as a time series.
-pub(crate) async fn series(request: NativeRequest) -> NativeResult {
+pub(crate) async fn series(request: NativeRequest) -> NativeResult<Json<TrafficReport>> {
     let points = request.app.traffic.points();
-    request.reply(&json!(TrafficReport { interval_ms: traffic_history::INTERVAL_MS, points }))
+    request.reply(&TrafficReport { interval_ms: traffic_history::INTERVAL_MS, points })
 }

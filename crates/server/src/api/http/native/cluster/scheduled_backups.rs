@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::backup::boolean_param;
 use super::parse_body;
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow};
 use crate::domain::cluster::backup::schedule;
@@ -32,7 +32,7 @@ static LISTINGS: Semaphore = Semaphore::const_new(2);
 struct RunBackupBody {}
 
 /// Reports on scheduled backups.
-pub(crate) async fn report(request: NativeRequest) -> NativeResult {
+pub(crate) async fn report(request: NativeRequest) -> NativeResult<Json<BackupReport>> {
     let app = &request.app;
     let wants_list = boolean_param(&request, "list")?.unwrap_or(true);
     let Some(settings) = &app.backup else {
@@ -84,7 +84,7 @@ async fn list(
 }
 
 /// Requests a backup. It responds when the request is replicated, because a backup can take minutes.
-pub(crate) async fn run_now(request: NativeRequest) -> NativeResult {
+pub(crate) async fn run_now(request: NativeRequest) -> NativeResult<Json<BackupRequested>> {
     let app = &request.app;
     if !request.body().is_empty() {
         parse_body::<Option<RunBackupBody>>(&request)?;

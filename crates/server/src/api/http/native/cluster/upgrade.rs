@@ -3,13 +3,13 @@
 use hyper::StatusCode;
 use quorate_raft::membership::UpgradeError;
 
-use crate::api::http::native::pipeline::reply::{NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::ApiErrorCode;
 use crate::api::native_types::cluster::ChangeBody;
 
 /// Raises the feature level, if it is held.
-pub(crate) async fn finish(request: NativeRequest) -> NativeResult {
+pub(crate) async fn finish(request: NativeRequest) -> NativeResult<Json<ChangeBody>> {
     let app = &request.app;
     let success = |done| Ok(ok(&ChangeBody { done, cluster_id: None }));
     match app.node.finish_upgrade(app.deadline()).await {

@@ -2,9 +2,8 @@
 
 use hyper::StatusCode;
 use quorate_core::model::gray::GrayRule;
-use serde_json::json;
 
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, error_response};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, error_response};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{GrayPage, GrayRow, GrayWithContent};
 use crate::auth::Caller;
@@ -20,7 +19,7 @@ const DEFAULT_LIMIT: usize = 50;
 const MAX_LIMIT: usize = 200;
 
 /// Lists gray releases.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<GrayPage>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
@@ -37,15 +36,11 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
             gray_list::list(&state, &caller, &filter, cancellation).map(|it| row(&caller, &it))
         })
         .await?;
-    request.reply(&json!(GrayPage {
-        total,
-        releases: items,
-        next: next.map(|next| next.to_string())
-    }))
+    request.reply(&GrayPage { total, releases: items, next: next.map(|next| next.to_string()) })
 }
 
 /// Returns one gray release with its content.
-pub(crate) async fn get(request: NativeRequest) -> NativeResult {
+pub(crate) async fn get(request: NativeRequest) -> NativeResult<Json<GrayWithContent>> {
     let state = request.snapshot();
     let caller = request.caller();
     let parameters = &request.parameters()?;
@@ -56,11 +51,11 @@ pub(crate) async fn get(request: NativeRequest) -> NativeResult {
         let text = format!("config {} has no active gray release named {name:?}", *key);
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
-    request.reply(&json!(GrayWithContent {
+    request.reply(&GrayWithContent {
         release: row(caller, &gray),
         content: String::from_utf8_lossy(&gray.release.content).into_owned(),
         encrypted_data_key: gray.release.encrypted_data_key.to_string(),
-    }))
+    })
 }
 
 fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {

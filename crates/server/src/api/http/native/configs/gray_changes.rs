@@ -9,12 +9,11 @@ use quorate_core::command::{ConfigMetadata, Outcome, WriteSource};
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::GrayRule;
 use quorate_core::model::label_expression::LabelExpression;
-use serde_json::json;
 
 use crate::api::http::nacos::config::publish_options::{NO_DRY_RUN, is_dry_run};
 use crate::api::http::native::pipeline::parameters::{QueryParameters, malformed};
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, failed,
+    Json, NativeResult, bad_request, error_response, failed, ok,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::policy::emergency;
@@ -26,7 +25,7 @@ use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::{self, PublishRequest, read_note};
 
 /// Starts or replaces a gray release by label expression.
-pub(crate) async fn start(mut request: NativeRequest) -> NativeResult {
+pub(crate) async fn start(mut request: NativeRequest) -> NativeResult<Json<GrayChangeResult>> {
     let key = writable_key(request.caller(), &request.parameters()?)?;
     let caller = request.caller().clone();
     let ip = request.author_address();
@@ -53,14 +52,11 @@ pub(crate) async fn start(mut request: NativeRequest) -> NativeResult {
     })
     .await?;
     let reply = config::publish(&request.app.node, publish, request.app.deadline()).await;
-    request.reply(&json!(GrayChangeResult {
-        name,
-        revision: reply.map_err(|it| failed(&it))?.revision.0
-    }))
+    Ok(ok(&GrayChangeResult { name, revision: reply.map_err(|it| failed(&it))?.revision.0 }))
 }
 
 /// Stops a gray release.
-pub(crate) async fn stop(request: NativeRequest) -> NativeResult {
+pub(crate) async fn stop(request: NativeRequest) -> NativeResult<Json<GrayChangeResult>> {
     let app = &request.app;
     let parameters = &request.parameters()?;
     let key = writable_key(request.caller(), parameters)?;
@@ -82,7 +78,7 @@ pub(crate) async fn stop(request: NativeRequest) -> NativeResult {
     if reply.outcome == Outcome::Absent {
         return Err(error_response(StatusCode::NOT_FOUND, &missing));
     }
-    request.reply(&json!(GrayChangeResult { name, revision: reply.revision.0 }))
+    Ok(ok(&GrayChangeResult { name, revision: reply.revision.0 }))
 }
 
 /// Authorizes the request's config, and rejects a dry run.

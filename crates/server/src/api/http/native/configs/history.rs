@@ -3,10 +3,9 @@
 use quorate_core::command::Cause;
 use quorate_core::model::history::Operation;
 use quorate_core::time::Revision;
-use serde_json::json;
 
 use crate::api::http::native::pipeline::parameters::invalid_cursor;
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
@@ -19,7 +18,7 @@ use crate::domain::config::search::TextMatcher;
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
 
 /// Lists config changes.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryList>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
@@ -58,12 +57,12 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
     // `total` is the number of changes that the revision made. A client that receives fewer entries
     // knows that the others have expired or that it may not read them.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
-    request.reply(&json!(HistoryList {
+    request.reply(&HistoryList {
         records: records.iter().map(to_row).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
         version_at: located.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
-    }))
+    })
 }
 
 /// Keeps only the location of a version, because the caller may lack permission for its content.

@@ -2,11 +2,10 @@
 
 use quorate_core::key::GroupKey;
 use serde::Serialize;
-use serde_json::json;
 
 use crate::api::http::native::clients::closest_match;
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
 use crate::domain::ListSlice;
@@ -18,7 +17,7 @@ use crate::domain::config::listener_clients::{
 const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
 
 /// Lists the clients that listen to one config.
-pub(crate) async fn of_config(request: NativeRequest) -> NativeResult {
+pub(crate) async fn of_config(request: NativeRequest) -> NativeResult<Json<ConfigListenerPage>> {
     let app = &request.app;
     let caller = request.caller();
     let parameters = &request.parameters()?;
@@ -33,7 +32,7 @@ pub(crate) async fn of_config(request: NativeRequest) -> NativeResult {
     let is_missing = listener_clients::is_missing(&app.node, &key);
     let suggestion =
         if is_missing && all.total > 0 { closest_match(&request, &key).await? } else { None };
-    request.reply(&json!(ConfigListenerPage {
+    request.reply(&ConfigListenerPage {
         total: all.total,
         current: all.current,
         silent_nodes: unreachable_nodes,
@@ -41,13 +40,13 @@ pub(crate) async fn of_config(request: NativeRequest) -> NativeResult {
         clients,
         is_missing,
         suggestion,
-    }))
+    })
 }
 
 /// The response of `GET /quorate/v1/listeners`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ListenerPage {
+pub(crate) struct ListenerPage {
     total: usize,
     listeners: Vec<ListenerRow>,
     next: Option<String>,
@@ -67,7 +66,7 @@ struct ListenerRow {
 }
 
 /// Lists the config listeners at one client address.
-pub(crate) async fn at_address(request: NativeRequest) -> NativeResult {
+pub(crate) async fn at_address(request: NativeRequest) -> NativeResult<Json<ListenerPage>> {
     let app = &request.app;
     let caller = request.caller();
     let parameters = &request.parameters()?;
@@ -84,13 +83,13 @@ pub(crate) async fn at_address(request: NativeRequest) -> NativeResult {
         ListenerRow { config: (&it.key).into(), client: row(it, facts), is_missing }
     });
     let next = next.map(|next| next.to_string());
-    request.reply(&json!(ListenerPage {
+    request.reply(&ListenerPage {
         total,
         listeners: rows.collect(),
         next,
         is_cut,
-        silent_nodes: unreachable_nodes
-    }))
+        silent_nodes: unreachable_nodes,
+    })
 }
 
 fn row(

@@ -2,11 +2,10 @@
 
 use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
-use serde_json::json;
 
 use crate::api::http::native::pipeline::parameters::QueryParameters;
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, failed, scan_failed,
+    Json, NativeResult, bad_request, error_response, failed, scan_failed,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
@@ -16,7 +15,7 @@ use crate::auth::permissions::RULES_GROUP;
 use crate::domain::config::masking::versions::{
     self, SelectedVersion, VersionError, VersionSelector,
 };
-use crate::domain::config::masking::{self, RevealAuditor, SECRETS_DATA_ID};
+use crate::domain::config::masking::{self, ContentDiff, RevealAuditor, SECRETS_DATA_ID};
 
 impl QueryParameters<'_> {
     fn version(&self, name: &str) -> NativeResult<VersionSelector> {
@@ -52,7 +51,7 @@ fn version_error(error: VersionError) -> EarlyResponse {
 }
 
 /// Returns one version of a config.
-pub(crate) async fn view(request: NativeRequest) -> NativeResult {
+pub(crate) async fn view(request: NativeRequest) -> NativeResult<Json<ConfigView>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
@@ -77,11 +76,11 @@ pub(crate) async fn view(request: NativeRequest) -> NativeResult {
             .scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector));
         view.await.map_err(scan_failed)?
     };
-    request.reply(&json!(ConfigView { name, version: version.map_err(version_error)?, may_write }))
+    request.reply(&ConfigView { name, version: version.map_err(version_error)?, may_write })
 }
 
 /// Compares two versions.
-pub(crate) async fn diff(request: NativeRequest) -> NativeResult {
+pub(crate) async fn diff(request: NativeRequest) -> NativeResult<Json<ContentDiff>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
@@ -116,14 +115,14 @@ pub(crate) async fn diff(request: NativeRequest) -> NativeResult {
             diff.await.map_err(scan_failed)?
         }
     };
-    request.reply(&json!(diff.map_err(version_error)?))
+    request.reply(&diff.map_err(version_error)?)
 }
 
 /// Returns a namespace's masking rules.
-pub(crate) async fn rules(request: NativeRequest) -> NativeResult {
+pub(crate) async fn rules(request: NativeRequest) -> NativeResult<Json<MaskingInfo>> {
     let state = request.snapshot();
     let namespace = request.parameters()?.namespace()?.unwrap_or_else(NamespaceId::public);
     let key = GroupKey::parse(namespace.as_str(), RULES_GROUP, SECRETS_DATA_ID);
     let key = key.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
-    request.reply(&json!(MaskingInfo { rules: masking::patterns(&state, request.caller(), &key)? }))
+    request.reply(&MaskingInfo { rules: masking::patterns(&state, request.caller(), &key)? })
 }

@@ -1,10 +1,9 @@
 //! Plans the promotion of keys from one config to another.
 
 use hyper::StatusCode;
-use serde_json::{Value, json};
 
 use crate::api::http::native::pipeline::reply::{
-    NativeResult, bad_request, error_response, scan_failed,
+    Json, NativeResult, bad_request, error_response, scan_failed,
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::body::BufferedBody;
@@ -15,10 +14,11 @@ use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::promotion::KeyPromotion;
+use crate::domain::config::promotion::plan::PromotionPlan;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Plans the promotion of keys to another config.
-pub(crate) async fn plan(mut request: NativeRequest) -> NativeResult {
+pub(crate) async fn plan(mut request: NativeRequest) -> NativeResult<Json<PromotionPlan>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let actor = request.parameters()?.is_reveal()?.then(|| request.actor());
@@ -37,7 +37,7 @@ fn parse_and_plan(
     caller: &Caller,
     reveal: Option<&RevealAuditor<'_>>,
     body: &BufferedBody,
-) -> NativeResult<Value> {
+) -> NativeResult<PromotionPlan> {
     let PromotionRequest { source, target, selection, with_content } =
         parse_measured(&body.bytes).map_err(|error| bad_request(&error.to_string()))?;
     let key = |name: &ConfigName| {
@@ -54,5 +54,5 @@ fn parse_and_plan(
         return Err(error_response(StatusCode::NOT_FOUND, &message));
     };
     plan.content.take_if(|_| !with_content);
-    Ok(json!(plan))
+    Ok(plan)
 }

@@ -1,9 +1,7 @@
 //! Searches data IDs and config content.
 
-use serde_json::json;
-
 use crate::api::http::native::pipeline::parameters::encode_cursor;
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, scan_failed};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{MatchList, SearchMatch};
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
@@ -15,7 +13,7 @@ const MATCH_LIMITS: (usize, usize) = (100, 500);
 const LINE_LIMITS: (usize, usize) = (5, 100);
 
 /// Searches data IDs and config content.
-pub(crate) async fn search(request: NativeRequest) -> NativeResult {
+pub(crate) async fn search(request: NativeRequest) -> NativeResult<Json<MatchList>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let actor = request.actor();
@@ -37,11 +35,11 @@ pub(crate) async fn search(request: NativeRequest) -> NativeResult {
     });
     let found = found.await.map_err(scan_failed)?;
     let matches = found.matches.into_iter().map(render).collect();
-    request.reply(&json!(MatchList {
+    request.reply(&MatchList {
         matches,
         unsearched: Some(found.unsearched).filter(|count| *count > 0),
-        next: found.next.as_ref().map(encode_cursor)
-    }))
+        next: found.next.as_ref().map(encode_cursor),
+    })
 }
 
 fn render(line_match: LineMatch) -> SearchMatch {

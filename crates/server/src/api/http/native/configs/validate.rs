@@ -2,15 +2,15 @@
 
 use quorate_core::content::ContentType;
 use serde::Deserialize;
-use serde_json::json;
 
-use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, failed};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::body::BufferedBody;
 use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
 use crate::document::error::SyntaxError;
+use crate::document::findings::ContentWarning;
 use crate::document::format::DocumentFormat;
 use crate::domain::config::validation::{Inspection, inspect, is_over_limit};
 use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
@@ -23,7 +23,9 @@ struct DraftForm {
 }
 
 /// Checks the syntax of unpublished content.
-pub(crate) async fn check_draft(mut request: NativeRequest) -> NativeResult {
+pub(crate) async fn check_draft(
+    mut request: NativeRequest,
+) -> NativeResult<Json<SyntaxCheck<ContentWarning>>> {
     let buffered = request.take_body();
     let bytes = buffered.bytes.len();
     let check = move |memory| check(&buffered, memory);
@@ -36,7 +38,7 @@ pub(crate) async fn check_draft(mut request: NativeRequest) -> NativeResult {
             (Some(SyntaxProblem { line, column, text }), Vec::new())
         }
     };
-    request.reply(&json!(SyntaxCheck { mistake, warnings }))
+    request.reply(&SyntaxCheck { mistake, warnings })
 }
 
 fn check(buffered: &BufferedBody, memory: usize) -> NativeResult<Inspection> {

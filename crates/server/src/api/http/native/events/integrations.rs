@@ -2,20 +2,23 @@
 //! in `docs/openapi.json`.
 
 use hyper::StatusCode;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::api::http::native::pipeline::reply::{NativeResult, coded_error, failed, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, coded_error, failed, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, Response};
+use crate::api::native_types::integrations::{EndpointList, WebhookList};
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::safe_changes::events::filter::FilterError;
+use crate::domain::safe_changes::integrations::delivery::TestDelivery;
 use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
 use crate::domain::safe_changes::integrations::error::IntegrationError;
 use crate::domain::safe_changes::integrations::webhook::SkipScope;
+use crate::domain::safe_changes::integrations::webhook_api::WebhookSummary;
 use crate::platform::http_client::Url;
 
 /// Maximum size of a request body, which exceeds the sum of the limits of its fields.
@@ -38,6 +41,11 @@ struct SkipRequest {
 #[serde(deny_unknown_fields)]
 struct NoParameters {}
 
+#[derive(Serialize)]
+pub(crate) struct DeletedIntegration {
+    name: String,
+}
+
 /// Returns the name that follows `/quorate/v1/endpoints/` or `/quorate/v1/webhooks/`.
 fn name(request: &NativeRequest) -> &str {
     request.path().split('/').nth(4).unwrap_or_default()
@@ -45,11 +53,8 @@ fn name(request: &NativeRequest) -> &str {
 
 /// Returns a response with the details for the audit record. The request body is not recorded,
 /// because it holds secrets.
-fn audited(request: &NativeRequest, body: &Value, details: &Value) -> Response {
-    let mut response = ok(body);
-    let subject = AuditSubject::from_body(&request.client, details.to_string().as_bytes());
-    AuditSubject::attach(subject, &mut response);
-    response
+fn audited<T: Serialize>(request: &NativeRequest, body: &T, details: &Value) -> Json<T> {
+    ok(body).audited(AuditSubject::from_body(&request.client, details.to_string().as_bytes()))
 }
 
 /// Parses a JSON body. An empty body is an empty object.
@@ -65,84 +70,88 @@ fn parse<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<T> {
     })
 }
 
-pub(crate) async fn list_endpoints(request: NativeRequest) -> NativeResult {
-    Ok(ok(&json!({"endpoints": request.app.integrations.endpoints()})))
+pub(crate) async fn list_endpoints(request: NativeRequest) -> NativeResult<Json<EndpointList>> {
+    Ok(ok(&EndpointList { endpoints: request.app.integrations.endpoints() }))
 }
 
-pub(crate) async fn get_endpoint(request: NativeRequest) -> NativeResult {
+pub(crate) async fn get_endpoint(request: NativeRequest) -> NativeResult<Json<EndpointSummary>> {
     let endpoint = request.app.integrations.endpoint(name(&request))?;
-    Ok(ok(&json!(endpoint)))
+    Ok(ok(&endpoint))
 }
 
-pub(crate) async fn set_endpoint(request: NativeRequest) -> NativeResult {
+pub(crate) async fn set_endpoint(request: NativeRequest) -> NativeResult<Json<EndpointSummary>> {
     let app = &request.app;
     let settings = parse(&request)?;
     let endpoint = app.integrations.set_endpoint(name(&request), &settings, app.deadline()).await?;
-    Ok(audited(&request, &json!(endpoint), &audited_endpoint(&endpoint)))
+    Ok(audited(&request, &endpoint, &audited_endpoint(&endpoint)))
 }
 
-pub(crate) async fn delete_endpoint(request: NativeRequest) -> NativeResult {
+pub(crate) async fn delete_endpoint(
+    request: NativeRequest,
+) -> NativeResult<Json<DeletedIntegration>> {
     let app = &request.app;
     let name = name(&request);
     app.integrations.delete_endpoint(name, app.deadline()).await?;
-    Ok(ok(&json!({"name": name})))
+    Ok(ok(&DeletedIntegration { name: name.to_owned() }))
 }
 
-pub(crate) async fn list_webhooks(request: NativeRequest) -> NativeResult {
-    Ok(ok(&json!({"webhooks": request.app.integrations.webhooks()})))
+pub(crate) async fn list_webhooks(request: NativeRequest) -> NativeResult<Json<WebhookList>> {
+    Ok(ok(&WebhookList { webhooks: request.app.integrations.webhooks() }))
 }
 
-pub(crate) async fn get_webhook(request: NativeRequest) -> NativeResult {
+pub(crate) async fn get_webhook(request: NativeRequest) -> NativeResult<Json<WebhookSummary>> {
     let webhook = request.app.integrations.webhook(name(&request))?;
-    Ok(ok(&json!(webhook)))
+    Ok(ok(&webhook))
 }
 
-pub(crate) async fn set_webhook(request: NativeRequest) -> NativeResult {
+pub(crate) async fn set_webhook(request: NativeRequest) -> NativeResult<Json<WebhookSummary>> {
     let app = &request.app;
     let settings = parse(&request)?;
     let webhook = app.integrations.set_webhook(name(&request), settings, app.deadline()).await?;
     let details = json!({
         "endpoint": webhook.endpoint, "filter": webhook.filter, "format": webhook.format,
     });
-    Ok(audited(&request, &json!(webhook), &details))
+    Ok(audited(&request, &webhook, &details))
 }
 
-pub(crate) async fn delete_webhook(request: NativeRequest) -> NativeResult {
+pub(crate) async fn delete_webhook(
+    request: NativeRequest,
+) -> NativeResult<Json<DeletedIntegration>> {
     let app = &request.app;
     let name = name(&request);
     app.integrations.delete_webhook(name, app.deadline()).await?;
-    Ok(ok(&json!({"name": name})))
+    Ok(ok(&DeletedIntegration { name: name.to_owned() }))
 }
 
-pub(crate) async fn resume_webhook(request: NativeRequest) -> NativeResult {
+pub(crate) async fn resume_webhook(request: NativeRequest) -> NativeResult<Json<WebhookSummary>> {
     let app = &request.app;
     let NoParameters {} = parse(&request)?;
     let webhook = app.integrations.resume_webhook(name(&request), app.deadline()).await?;
-    Ok(ok(&json!(webhook)))
+    Ok(ok(&webhook))
 }
 
-pub(crate) async fn rotate_secret(request: NativeRequest) -> NativeResult {
+pub(crate) async fn rotate_secret(request: NativeRequest) -> NativeResult<Json<WebhookSummary>> {
     let app = &request.app;
     let RotateRequest { secret } = parse(&request)?;
     let webhook =
         app.integrations.rotate_secret(name(&request), secret.as_deref(), app.deadline()).await?;
-    Ok(ok(&json!(webhook)))
+    Ok(ok(&webhook))
 }
 
-pub(crate) async fn skip_events(request: NativeRequest) -> NativeResult {
+pub(crate) async fn skip_events(request: NativeRequest) -> NativeResult<Json<WebhookSummary>> {
     let app = &request.app;
     let SkipRequest { all } = parse(&request)?;
     let scope = if all { SkipScope::Backlog } else { SkipScope::NextEvent };
     let webhook = app.integrations.skip_events(name(&request), scope, app.deadline()).await?;
-    Ok(audited(&request, &json!(webhook), &json!({"cursor": webhook.cursor})))
+    Ok(audited(&request, &webhook, &json!({"cursor": webhook.cursor})))
 }
 
-pub(crate) async fn test_webhook(request: NativeRequest) -> NativeResult {
+pub(crate) async fn test_webhook(request: NativeRequest) -> NativeResult<Json<TestDelivery>> {
     let app = &request.app;
     let NoParameters {} = parse(&request)?;
     let user = request.caller().user();
     let result = app.integrations.test_webhook(name(&request), user, app.deadline()).await?;
-    Ok(ok(&json!(result)))
+    Ok(ok(&result))
 }
 
 /// Describes an endpoint by its origin, because some services put a token in the URL's path.

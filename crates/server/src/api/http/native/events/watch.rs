@@ -15,7 +15,7 @@ use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, coded
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::ApiErrorCode;
 use crate::api::http::response::stream::attach_stream;
-use crate::api::http::response::{EarlyResponse, respond};
+use crate::api::http::response::{EarlyResponse, Response, respond};
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::long_poll;
@@ -77,7 +77,7 @@ impl WatchRequest {
 }
 
 /// Starts the stream.
-pub(crate) async fn open(request: NativeRequest) -> NativeResult {
+pub(crate) async fn open(request: NativeRequest) -> NativeResult<Response> {
     let app = &request.app;
     let WatchRequest { filter, after } = WatchRequest::parse(&request.parts)?;
     app.integrations.require_level(app.deadline()).await.map_err(|failure| failed(&failure))?;

@@ -1,10 +1,9 @@
 //! Lists the locks that are held.
 
 use serde::Serialize;
-use serde_json::json;
 
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
-use crate::api::http::native::pipeline::reply::NativeResult;
+use crate::api::http::native::pipeline::reply::{Json, NativeResult};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::auth::Caller;
 use crate::domain::ListSlice;
@@ -13,7 +12,7 @@ use crate::domain::lock::owned::LockKind;
 
 /// The response of `GET /quorate/v1/locks`.
 #[derive(Serialize)]
-struct LockPage {
+pub(crate) struct LockPage {
     total: usize,
     locks: Vec<LockRow>,
     next: Option<String>,
@@ -23,7 +22,7 @@ struct LockPage {
 #[serde(rename_all = "camelCase")]
 struct LockRow {
     name: String,
-    kind: &'static str,
+    kind: HeldLockKind,
     owner: String,
     holds: u32,
     /// The token that releases a lock of kind `simple`. `None` for other kinds, and if the caller
@@ -33,8 +32,16 @@ struct LockRow {
     may_write: bool,
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+enum HeldLockKind {
+    Simple,
+    Reentrant,
+    NonReentrant,
+}
+
 /// Lists the locks that are held.
-pub(crate) async fn list(request: NativeRequest) -> NativeResult {
+pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<LockPage>> {
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
     let (name, skip) = (parameters.name_filter()?, parameters.position()?);
@@ -45,7 +52,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult {
             ListSlice::select(held, skip, limit).map(|lock| row(&caller, lock))
         })
         .await?;
-    request.reply(&json!(LockPage { total, locks: items, next: next.map(|next| next.to_string()) }))
+    request.reply(&LockPage { total, locks: items, next: next.map(|next| next.to_string()) })
 }
 
 fn row(caller: &Caller, lock: HeldLock) -> LockRow {
@@ -54,9 +61,9 @@ fn row(caller: &Caller, lock: HeldLock) -> LockRow {
     LockRow {
         name: name.as_str().to_owned(),
         kind: match kind {
-            None => "simple",
-            Some(LockKind::Reentrant) => "reentrant",
-            Some(LockKind::NonReentrant) => "nonReentrant",
+            None => HeldLockKind::Simple,
+            Some(LockKind::Reentrant) => HeldLockKind::Reentrant,
+            Some(LockKind::NonReentrant) => HeldLockKind::NonReentrant,
         },
         owner,
         holds,

@@ -3,27 +3,88 @@
 //! An error has the body `{"error": text}`. The administrative routes were released with the error
 //! page of Nacos instead, which [`NativeRequest`](super::request::NativeRequest) builds.
 
-use hyper::StatusCode;
-use serde::Serialize;
-use serde_json::json;
+use std::marker::PhantomData;
 
+use hyper::{HeaderMap, StatusCode};
+use serde::Serialize;
+
+use crate::api::http::response::audit_subject::AuditSubject;
+use crate::api::http::response::budget::json_within_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response};
-use crate::api::state::ScanError;
+use crate::api::state::{App, ScanError};
 use crate::domain::operation::error::OperationError;
 
 /// The result of a handler, or of one of its steps.
-pub(crate) type NativeResult<T = Response> = Result<T, EarlyResponse>;
+pub(crate) type NativeResult<T> = Result<T, EarlyResponse>;
+
+/// A successful response whose body is the JSON of a `T`.
+///
+/// The body is already encoded, so each handler decides on which thread that happens, and whether
+/// the memory budget applies.
+pub(crate) struct Json<T> {
+    response: Response,
+    /// As the parameter of a function, a `T` that borrows from the handler coerces to `'static`.
+    body: PhantomData<fn(T)>,
+}
+
+impl<T: Serialize> Json<T> {
+    /// Returns a 200 response. Reserves the memory of a large body before encoding it, and fails
+    /// with 503 if the budget is exhausted. Never use it after a write.
+    pub(crate) fn within_budget(app: &App, body: &T) -> NativeResult<Self> {
+        let response = json_within_budget(app, &PLAIN_JSON, body).map_err(|it| failed(&it))?;
+        Ok(Self { response, body: PhantomData })
+    }
+
+    /// Returns a response with a 2xx status.
+    pub(crate) fn with_status(status: StatusCode, body: &T) -> Self {
+        Self { response: response::json(status, &PLAIN_JSON, body), body: PhantomData }
+    }
+}
+
+impl<T> Json<T> {
+    pub(crate) fn headers_mut(&mut self) -> &mut HeaderMap {
+        self.response.headers_mut()
+    }
+
+    /// Attaches the description of the request for the audit log.
+    pub(crate) fn audited(mut self, subject: Option<AuditSubject>) -> Self {
+        AuditSubject::attach(subject, &mut self.response);
+        self
+    }
+}
+
+impl<T> From<Json<T>> for Response {
+    fn from(json: Json<T>) -> Self {
+        json.response
+    }
+}
 
 /// Returns a 200 response with a JSON body. A read whose response can be large uses
 /// [`NativeRequest::reply`](super::request::NativeRequest::reply) instead.
-pub(crate) fn ok(body: &impl Serialize) -> Response {
-    response::json(StatusCode::OK, &PLAIN_JSON, body)
+pub(crate) fn ok<T: Serialize>(body: &T) -> Json<T> {
+    Json::with_status(StatusCode::OK, body)
+}
+
+/// The cause of a failed request.
+#[derive(Default, Serialize)]
+pub(crate) struct NativeError<'a> {
+    pub(crate) error: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) change: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) field: Option<&'a str>,
+}
+
+impl NativeError<'_> {
+    pub(crate) fn to_response(&self, status: StatusCode) -> EarlyResponse {
+        Box::new(response::json(status, &PLAIN_JSON, self))
+    }
 }
 
 /// Returns an error whose code follows from its status.
 pub(crate) fn error_response(status: StatusCode, text: &str) -> EarlyResponse {
-    Box::new(response::json(status, &PLAIN_JSON, &json!({"error": text})))
+    NativeError { error: text, ..NativeError::default() }.to_response(status)
 }
 
 pub(crate) fn coded_error(status: StatusCode, code: ApiErrorCode, text: &str) -> EarlyResponse {

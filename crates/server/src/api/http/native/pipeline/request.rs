@@ -11,13 +11,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::parameters::QueryParameters;
-use super::reply::{NativeResult, bad_request, failed, failure_text, scan_failed};
+use super::reply::{Json, NativeResult, bad_request, failure_text, scan_failed};
 use crate::api::http::request::body::BufferedBody;
 use crate::api::http::request::client_address;
 use crate::api::http::request::sender::Client;
-use crate::api::http::response::budget::json_within_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
-use crate::api::http::response::{EarlyResponse, PLAIN_JSON, error_page};
+use crate::api::http::response::{EarlyResponse, error_page};
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;
@@ -117,8 +116,8 @@ impl NativeRequest {
 
     /// Returns a 200 response with a JSON body. It reserves the memory of a large body before
     /// encoding it, and fails with 503 if the budget is exhausted.
-    pub(crate) fn reply(&self, body: &impl Serialize) -> NativeResult {
-        json_within_budget(&self.app, &PLAIN_JSON, body).map_err(|failure| failed(&failure))
+    pub(crate) fn reply<T: Serialize>(&self, body: &T) -> NativeResult<Json<T>> {
+        Json::within_budget(&self.app, body)
     }
 
     /// Returns an error in the format of the administrative routes.

@@ -23,7 +23,7 @@ use crate::domain::safe_changes::strategy::Strategy;
 /// The response of `GET /quorate/v1/policy`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct PolicyReport<'a> {
+pub(crate) struct PolicyReport<'a> {
     namespace: &'a str,
     exists: bool,
     revision: Option<Revision>,
@@ -107,7 +107,7 @@ impl<'a> PolicyReport<'a> {
 /// The response of `POST /quorate/v1/policy/check`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct DraftReport {
+pub(crate) struct DraftReport {
     valid: bool,
     error: Option<DraftError>,
     /// The number of approvals that publishing the draft needs.

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use hyper::Method;
+use quorate::api::native_types::integrations::{EndpointList, WebhookList};
 use quorate::codec::shell;
 use quorate::domain::safe_changes::integrations::delivery::TestDelivery;
 use quorate::domain::safe_changes::integrations::endpoint::{EndpointRequest, EndpointSummary};
@@ -29,16 +30,6 @@ use crate::terminal::text_file;
 
 const ENDPOINTS: &str = "/quorate/v1/endpoints";
 const WEBHOOKS: &str = "/quorate/v1/webhooks";
-
-#[derive(Deserialize)]
-struct EndpointList {
-    endpoints: Vec<Received<EndpointSummary>>,
-}
-
-#[derive(Deserialize)]
-struct WebhookList {
-    webhooks: Vec<Received<WebhookSummary>>,
-}
 
 fn read_secret(file: Option<PathBuf>) -> Result<Option<String>> {
     file.map(|file| Ok(text_file::read_unicode(&file)?.trim().to_owned())).transpose()
@@ -88,7 +79,8 @@ impl ApiCommand for EndpointCommand {
     async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List => {
-                let EndpointList { endpoints } = ctx.server.get_json(ENDPOINTS).await?;
+                let EndpointList::<Received<EndpointSummary>> { endpoints } =
+                    ctx.server.get_json(ENDPOINTS).await?;
                 Ok(format_escaped(ctx, &endpoints, &endpoint_table(&endpoints)))
             }
             Self::Set {
@@ -124,7 +116,8 @@ impl ApiCommand for WebhookCommand {
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List => {
-                let WebhookList { webhooks } = ctx.server.get_json(WEBHOOKS).await?;
+                let WebhookList::<Received<WebhookSummary>> { webhooks } =
+                    ctx.server.get_json(WEBHOOKS).await?;
                 format_escaped(ctx, &webhooks, &webhook_table(&webhooks))
             }
             Self::Set { webhook: NameArg { name }, endpoint, url, format, filter, secret } => {
@@ -165,7 +158,8 @@ async fn save_with_endpoint(
     url: String,
     webhook: &WebhookRequest,
 ) -> Result<Received<WebhookSummary>> {
-    let EndpointList { endpoints } = ctx.server.get_json(ENDPOINTS).await?;
+    let EndpointList::<Received<EndpointSummary>> { endpoints } =
+        ctx.server.get_json(ENDPOINTS).await?;
     if let Some(existing) = endpoints.iter().find(|it| it.name == name) {
         bail!(
             "endpoint {name} already exists: pass `--endpoint {name}` instead of --url. To change \

@@ -1,0 +1,18 @@
+//! The lists of endpoints and webhooks.
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
+use crate::domain::safe_changes::integrations::webhook_api::WebhookSummary;
+
+/// The response of `GET /quorate/v1/endpoints`.
+#[derive(Serialize, Deserialize)]
+pub struct EndpointList<R = EndpointSummary> {
+    pub endpoints: Vec<R>,
+}
+
+/// The response of `GET /quorate/v1/webhooks`.
+#[derive(Serialize, Deserialize)]
+pub struct WebhookList<R = WebhookSummary> {
+    pub webhooks: Vec<R>,
+}

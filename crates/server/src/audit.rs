@@ -33,6 +33,7 @@ const MAX_FIELD_CHARS: usize = 300;
 /// The user and client that caused an audit event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Actor {
     /// Empty for an unauthenticated caller.
     pub user: String,
@@ -48,6 +49,7 @@ pub struct Actor {
 /// The result of an audited action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AuditOutcome"))]
 pub enum Outcome {
     #[default]
     Done,
@@ -62,6 +64,7 @@ pub enum Outcome {
 /// An attempted action. It never contains config content, a password, a token or a query string.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AuditEvent {
     #[serde(flatten)]
     pub actor: Actor,
@@ -88,6 +91,7 @@ impl AuditEvent {
 /// A stored event.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AuditRecord {
     /// Unix time in milliseconds.
     pub time_ms: u64,
@@ -95,10 +99,10 @@ pub struct AuditRecord {
     pub(crate) node: String,
     #[serde(flatten)]
     pub event: AuditEvent,
-    /// Number of identical events within a minute that the record represents.
+    /// Number of identical events within a minute.
     pub count: u64,
-    /// The name of the gray release, if a config change applied only to that release. It is taken
-    /// from the config history and is never stored in the audit log.
+    /// Set if a configuration change applied only to this gray release.
+    // It is taken from the config history and is never stored in the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gray_name: Option<String>,
 }

@@ -22,6 +22,8 @@ pub(crate) mod glob;
 pub(crate) mod golden;
 pub mod hex_and_address;
 pub mod json_export;
+#[cfg(test)]
+pub(crate) mod json_schema;
 pub(crate) mod json_size;
 pub(crate) mod lenient_json;
 pub(crate) mod line_column;

@@ -1,4 +1,5 @@
-//! Validates real requests and responses against `docs/openapi.json`.
+//! Validates real requests and responses against `docs/openapi.json`. `tests/openapi/run` does that
+//! for the requests of all tests.
 
 use serde_json::{Value, json};
 
@@ -19,7 +20,7 @@ struct CheckedClient<'a> {
 /// Makes undocumented fields an error. The document allows them, because later releases add fields.
 fn close_objects(schema: &mut Value) {
     if let Some(object) = schema.as_object_mut() {
-        object.iter_mut().filter(|(key, _)| *key != "allOf").for_each(|(_, it)| close_objects(it));
+        object.values_mut().for_each(close_objects);
         if object.contains_key("properties") {
             object.entry("additionalProperties").or_insert(json!(false));
         }

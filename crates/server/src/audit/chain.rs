@@ -79,6 +79,7 @@ pub(crate) fn verify_line(
 
 /// The result of verifying a chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChainCheck {
     pub records: u64,
     /// The first error and its location.

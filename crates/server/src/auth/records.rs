@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 /// The cluster's auth mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum AuthMode {
     /// All requests are allowed, but administrative requests must come from the node's own host.
     Off,
@@ -93,8 +94,11 @@ pub(crate) const ACTIONS: &str = "rwavm";
 
 /// A grant of actions on a resource pattern.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Permission {
+    /// NAMESPACE:GROUP:TYPE/NAME or cluster/AREA.
     pub resource: String,
+    /// Permission letters, such as rw.
     pub action: String,
 }
 

@@ -15,9 +15,12 @@ const KEY_BYTES: usize = 32;
 /// A pitfall and its position, counted as for a syntax error.
 #[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[error("line {line}, column {column}: {text}")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ContentWarning {
     line: usize,
     column: usize,
+    /// Kind of mistake, as listed in the validation guide.
+    #[cfg_attr(test, schemars(with = "String"))]
     code: Pitfall,
     text: String,
 }

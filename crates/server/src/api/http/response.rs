@@ -220,10 +220,13 @@ pub(super) fn set_reason_header(headers: &mut HeaderMap, reason: &str) {
 }
 
 #[derive(Serialize)]
-struct ErrorPage<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct ErrorPage<'a> {
     timestamp: String,
     status: u16,
+    /// Reason phrase of the status.
     error: &'a str,
+    /// Cause of the error.
     message: &'a str,
     path: &'a str,
 }

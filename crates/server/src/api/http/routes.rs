@@ -1,6 +1,6 @@
 //! The route table, the only place that defines paths. Its rows determine routing, the `Allow`
-//! header, required permissions, request metrics, the settings that disable routes, and
-//! docs/reference/routes.md.
+//! header, required permissions, request metrics, the settings that disable routes,
+//! docs/reference/routes.md and docs/openapi.json.
 
 mod agents;
 mod client_and_cluster;
@@ -10,6 +10,8 @@ pub(super) mod handler_id;
 mod mcp;
 mod naming;
 mod native;
+#[cfg(test)]
+mod openapi;
 mod route;
 
 use std::collections::HashMap;

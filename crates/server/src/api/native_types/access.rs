@@ -9,20 +9,21 @@ use crate::auth::DenialSummary;
 use crate::auth::records::AuthMode;
 use crate::domain::access::import::AccessImport;
 
-/// The body of `POST /quorate/v1/access`.
+/// Exactly one change.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", rename_all_fields = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(transform = crate::codec::json_schema::merge_variants))]
 pub enum AccessChange {
     Mode {
         mode: AuthMode,
-        /// Switch to enforce mode even if some current clients would then be denied.
+        /// Enforce even if clients may be locked out.
         #[serde(default)]
         anyway: bool,
     },
     AddUser {
         name: String,
-        /// The new user's password. If `None`, an API token is generated and serves as the
-        /// password.
+        /// Without a password, an API token is generated and serves as the password.
         password: Option<String>,
         #[serde(default)]
         is_admin: bool,
@@ -32,7 +33,9 @@ pub enum AccessChange {
     },
     SetPassword {
         name: String,
+        /// Without a password, an API token is generated and serves as the password.
         password: Option<String>,
+        /// Time for which the old password stays valid.
         #[serde(default)]
         overlap_seconds: u64,
     },
@@ -42,37 +45,48 @@ pub enum AccessChange {
     },
     Bind {
         role: String,
+        /// User.
         name: String,
     },
     Unbind {
         role: String,
+        /// User. Without one, the role is unbound everywhere and deleted.
         name: Option<String>,
     },
     Grant {
         role: String,
+        /// NAMESPACE:GROUP:TYPE/NAME or cluster/AREA.
         resource: String,
+        /// Permission letters, such as rw.
         action: String,
     },
     Revoke {
         role: String,
+        /// NAMESPACE:GROUP:TYPE/NAME or cluster/AREA.
         resource: String,
+        /// Permission letters, such as rw.
         action: String,
     },
     AddToken {
+        /// User.
         name: String,
+        /// Roles that the token is limited to. Null grants all of the user's permissions.
         roles: Option<BTreeSet<String>>,
+        /// Lifetime.
         seconds: u64,
     },
     RevokeToken {
         id: String,
     },
+    /// Rotate the token signing key.
     RotateKeys,
     AddIssuer {
         name: String,
         url: String,
         #[serde(default)]
         audience: String,
-        /// The JWT claims that a token must have, as pairs of claim name and value pattern.
+        /// Pairs of claim name and value pattern.
+        #[cfg_attr(test, schemars(with = "Vec<[String; 2]>"))]
         claims: Vec<(String, String)>,
         roles: BTreeSet<String>,
         // Older releases reject the remaining fields, so they are sent only when used.
@@ -80,24 +94,28 @@ pub enum AccessChange {
         is_for_login: bool,
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         scopes: BTreeSet<String>,
-        /// Additional parameters of the OIDC authorization request, as pairs of name and value.
+        /// Additional parameters of the OIDC authorization request. Pairs of name and value.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[cfg_attr(test, schemars(with = "Vec<[String; 2]>"))]
         auth_params: Vec<(String, String)>,
     },
     RemoveIssuer {
         name: String,
     },
+    /// Import up to 1,000 users and roles atomically.
     Import(AccessImport),
 }
 
-/// The result of an [`AccessChange`] other than an import.
+/// The result of a change other than an import.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AccessChanged"))]
 pub struct AccessChangeResult {
-    /// False if the change was a removal and its item did not exist. The oldest releases omit this
-    /// field.
+    /// False if the item to remove did not exist.
+    // The oldest releases omit this field.
+    #[cfg_attr(test, schemars(with = "bool"))]
     pub done: Option<bool>,
-    /// The API token that the change generated.
+    /// The generated API token, which is returned only once.
     pub secret: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -106,10 +124,10 @@ pub struct AccessChangeResult {
 /// The response of `GET /quorate/v1/access`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
 pub struct AccessList<U = UserSummary, R = RoleSummary, T = TokenSummary, I = IssuerSummary> {
     pub mode: Option<AuthMode>,
-    /// A description of the effective auth mode on the responding node, such as "access control is
-    /// enforced".
+    /// Description of the effective mode on this node.
     pub here: String,
     pub users: Vec<U>,
     pub roles: Vec<R>,
@@ -119,6 +137,7 @@ pub struct AccessList<U = UserSummary, R = RoleSummary, T = TokenSummary, I = Is
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UserSummary {
     pub name: String,
     pub is_admin: bool,
@@ -129,6 +148,7 @@ pub struct UserSummary {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RoleSummary {
     pub name: String,
     pub permissions: Vec<PermissionSummary>,
@@ -136,45 +156,54 @@ pub struct RoleSummary {
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PermissionSummary {
+    /// NAMESPACE:GROUP:TYPE/NAME or cluster/AREA.
     pub resource: String,
+    /// Permission letters, such as rw.
     pub action: String,
-    /// Whether `resource` is a valid pattern. If not, the permission grants nothing.
+    /// False for an invalid resource, which grants nothing.
     pub is_understood: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TokenSummary {
     pub id: String,
-    /// The name of the user that the token belongs to.
+    /// User that the token belongs to.
     pub name: String,
-    /// The roles that the token is limited to. `None` grants all of the user's permissions.
+    /// Roles that the token is limited to. Null grants all of the user's permissions.
     pub roles: Option<BTreeSet<String>>,
     pub is_password: bool,
-    /// The expiry time, in Unix seconds.
+    /// Expiry, in Unix seconds.
     pub until: Option<u64>,
-    /// The last use, in Unix seconds. Omitted unless requested, and null if the token is unused.
+    /// Last use, in Unix seconds. Only with uses=true. Null if the token is unused.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
     pub used: Option<Option<u64>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct IssuerSummary {
     pub name: String,
     pub url: String,
     pub audience: String,
+    /// Value pattern of each required claim.
     pub claims: BTreeMap<String, String>,
     pub roles: BTreeSet<String>,
     pub is_for_login: bool,
     pub(crate) scopes: BTreeSet<String>,
+    /// Additional parameters of the authorization request.
     pub(crate) auth_params: BTreeMap<String, String>,
 }
 
 /// The response of `GET /quorate/v1/access/refusals`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Denials"))]
 pub struct DenialList {
     pub refusals: Vec<DenialSummary>,
     /// Number of nodes that did not respond.
@@ -184,18 +213,23 @@ pub struct DenialList {
 /// The response of `GET /quorate/v1/me`. Actions are strings of permission letters, such as `rw`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Me"))]
 pub struct CallerInfo {
-    /// The caller's user name. Empty for an anonymous caller, and while access control is off.
+    /// User name. Empty for an anonymous caller, and while access control is off.
     pub user: String,
     pub is_admin: bool,
+    #[cfg_attr(test, schemars(extend("enum" = ["off", "observe", "enforce", "starting"])))]
     pub mode: String,
-    /// The permitted actions on each `cluster/AREA` resource, by area name.
+    /// The caller's permissions on each cluster/AREA resource, as letters: r (read), w (write), a
+    /// (administer).
+    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, String>"))]
     pub areas: Map<String, Value>,
-    /// The actions permitted on at least one resource of each visible namespace.
+    /// For each namespace, the actions that the caller may perform on at least one resource in it.
+    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, String>"))]
     pub namespaces: Map<String, Value>,
-    /// The permitted actions on the config, service, MCP server or agent that the request names.
+    /// The caller's permissions on the config, service, MCP server or agent named in the request.
     pub(crate) key: Option<String>,
-    /// The permissions in each visible namespace, by resource type.
+    /// For each namespace, the actions permitted on at least one resource of each type.
     pub(crate) permissions: BTreeMap<String, NamespacePermissions>,
     /// The actions permitted on at least one lock.
     pub(crate) locks: String,
@@ -206,6 +240,7 @@ pub struct CallerInfo {
 /// The actions permitted on at least one resource of each type in a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct NamespacePermissions {
     pub(crate) configs: String,
     pub(crate) services: String,

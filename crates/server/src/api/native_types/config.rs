@@ -17,10 +17,24 @@ use crate::domain::config::redelivery::RedeliveryOffer;
 /// The fields that identify a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigName {
     pub namespace: String,
     pub group: String,
     pub data_id: String,
+}
+
+/// The fields that identify a config in a request.
+// The handlers parse a `ConfigName`, and then reject an empty group or data ID.
+#[cfg(test)]
+#[derive(schemars::JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+#[expect(dead_code, reason = "only the schema is used")]
+pub(super) struct RequestedConfig {
+    #[schemars(default)]
+    namespace: String,
+    group: String,
+    data_id: String,
 }
 
 impl ConfigName {
@@ -42,10 +56,14 @@ impl From<&GroupKey> for ConfigName {
 /// The response of `GET /quorate/v1/configs`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Configs", !default))]
 pub struct ConfigList<R = ConfigSummary> {
+    /// Total number of matching configs. Null if after was sent.
     pub(crate) total: Option<usize>,
     pub configs: Vec<R>,
+    /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
+    /// Present with the unused parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unused: Option<UnusedBasis>,
 }
@@ -53,47 +71,59 @@ pub struct ConfigList<R = ConfigSummary> {
 /// The observation behind a list with the `unused` parameter.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnusedBasis {
-    /// Whether the observation covers the whole requested period.
+    /// Whether the records cover the whole requested period.
     pub is_conclusive: bool,
     #[serde(flatten)]
     pub observation: Observation,
 }
 
-/// The reason that a config is listed as unused. It repeats a part of [`UnusedBasis`], because
-/// `config list --json` prints only the rows.
+/// The reason that a config is listed as unused.
+// It repeats a part of `UnusedBasis`, because `config list --json` prints only the rows.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnusedEvidence {
-    /// The time of the last read or listener, in Unix milliseconds.
+    /// The last read or listener. Unix time in milliseconds, or null if none is recorded.
     pub last_used: Option<u64>,
+    /// Unix time in milliseconds from which every responding node has records.
     pub(crate) observed_since: u64,
+    /// Whether the records cover the whole requested period.
     pub(crate) is_conclusive: bool,
 }
 
+/// A config without its content.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigSummary {
     #[serde(flatten)]
     pub name: ConfigName,
-    /// The name of a [`ConfigKind`]. Older servers omit it.
+    // Older servers omit it.
+    #[cfg_attr(test, schemars(with = "ConfigKind"))]
     pub(crate) kind: String,
     pub r#type: String,
-    /// `None`, like `bytes`, if the caller may see only the masked view.
+    /// Null, like bytes, without read permission.
     pub md5: Option<String>,
     pub bytes: Option<usize>,
+    /// Revision of the last change.
     pub revision: u64,
-    /// The config's numeric ID in the Nacos API, as a decimal string.
+    /// Numeric config ID, as used in the ids parameter of Nacos's batch routes.
     pub(crate) number: String,
-    /// The time of the last change, in Unix milliseconds.
+    /// Unix time in milliseconds.
     pub time: u64,
+    /// Author of the last change.
     pub user: String,
     pub(crate) address: String,
     pub app: String,
     pub tags: String,
     pub description: String,
+    /// Whether a gray release is active.
     pub has_gray: bool,
+    /// Whether the caller has write permission on the config.
     pub(crate) may_write: bool,
+    /// Present with the unused parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unused: Option<UnusedEvidence>,
 }
@@ -112,13 +142,18 @@ impl ConfigSummary {
 /// The response of `GET /quorate/v1/history`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "History", !default))]
 pub struct HistoryList<R = HistoryRow> {
     pub records: Vec<R>,
+    /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
-    /// The number of changes in the requested revision. Servers before 0.3.0 omit it.
+    /// Number of changes in the revision, including entries that have expired or that the caller
+    /// cannot read. Present only with the revision parameter, when the page has an entry.
+    // Servers before 0.3.0 omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision_changes: Option<u64>,
-    /// The result of the `at` parameter. Older servers ignore that parameter.
+    /// Present only with the at parameter, if the caller may see the config.
+    // Older servers ignore that parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version_at: Option<VersionAt>,
 }
@@ -126,12 +161,13 @@ pub struct HistoryList<R = HistoryRow> {
 /// The location of the version that a config had at a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename_all = "lowercase", rename_all_fields = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(transform = crate::codec::json_schema::merge_variants))]
 pub enum VersionAt {
     /// The config has not been written since.
     Current,
-    Stored {
-        history_id: u64,
-    },
+    /// The version is in the entry `historyId`.
+    Stored { history_id: u64 },
     /// The config did not exist.
     Absent,
     /// The history no longer shows whether the config existed, or with which content.
@@ -143,35 +179,43 @@ pub enum VersionAt {
 /// A history entry. The fields that cannot be read from a corrupt record are null.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HistoryRow {
     #[serde(flatten)]
     pub name: ConfigName,
-    /// The name of a [`ConfigKind`]. Older servers omit it.
+    // Older servers omit it.
+    #[cfg_attr(test, schemars(with = "ConfigKind"))]
     pub(crate) kind: String,
-    /// The MCP server or agent that the config belongs to, if known.
+    /// The MCP server or agent that the configuration belongs to, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) registry_name: Option<String>,
     pub id: u64,
     pub operation: HistoryOperation,
-    /// The name of the gray release that was changed. `None` for a change to the config itself.
+    /// The name of the gray release that was changed. Null for a change to the config itself.
     pub gray_name: Option<String>,
-    /// The MD5 of the stored version.
+    /// MD5 of the content stored in the entry: the new content for a create, otherwise the previous
+    /// content.
     pub md5: Option<String>,
     pub(crate) r#type: Option<String>,
     pub(crate) bytes: Option<usize>,
     pub revision: u64,
-    /// The time of the change, in Unix milliseconds.
+    /// Unix time in milliseconds.
     pub time: u64,
     pub user: Option<String>,
     pub address: Option<String>,
+    #[cfg_attr(test, schemars(extend("enum" = [
+        "publish", "import", "clone", "rollback", "restore", null,
+    ])))]
     pub(crate) cause: Option<String>,
     pub(crate) rollback_of: Option<u64>,
-    /// The author's note on the change, or empty if there is none. Older servers omit this field.
+    /// Empty if the change has no note.
+    // Older servers omit this field.
     pub note: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum HistoryOperation {
     Create,
     #[default]
@@ -182,29 +226,39 @@ pub enum HistoryOperation {
 /// The response of `GET /quorate/v1/search`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Matches", !default))]
 pub struct MatchList<R = SearchMatch> {
     pub matches: Vec<R>,
-    /// The number of configs in this page whose content is hidden entirely, and was not searched.
+    /// Number of configs in this page that were not searched, because masking hides their whole
+    /// content. Omitted if 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsearched: Option<usize>,
+    /// Cursor to send as after, or null at the end. A page without matches is not necessarily the
+    /// last.
     pub next: Option<String>,
 }
 
+/// A data ID or a line that contains the text.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SearchMatch {
     #[serde(flatten)]
     pub name: ConfigName,
     pub(crate) r#type: String,
-    /// The number of the matching line in the content. `None` if the match is in the data ID.
+    /// Line number, starting at 1. Lines end with LF, CRLF or CR. Null if the match is in the data
+    /// ID.
     pub line: Option<usize>,
+    /// Column at which the match starts, in UTF-16 code units, starting at 1.
     pub(crate) column: usize,
+    /// Text of the line before the match, truncated at the start.
     pub before: String,
     pub r#match: String,
+    /// Text of the line after the match, truncated at the end.
     pub after: String,
-    /// Whether the line was truncated.
+    /// Whether the text in after was truncated.
     pub(crate) is_cut: bool,
-    /// Whether the masked view was searched. `line` and `column` then refer to that view.
+    /// Present if the masked view was searched. line and column then refer to that view.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_masked: bool,
 }
@@ -212,6 +266,7 @@ pub struct SearchMatch {
 /// The response of `GET /quorate/v1/configs/view`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigView {
     #[serde(flatten)]
     pub(crate) name: ConfigName,
@@ -223,21 +278,23 @@ pub struct ConfigView {
 /// The response of `GET /quorate/v1/configs/masking`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "MaskingRules"))]
 pub struct MaskingInfo {
-    /// `None` if the namespace has no masking rules.
+    /// Null if the namespace has no QUORATE/secrets.json.
     pub rules: Option<SecretPatterns>,
 }
 
 /// The response of `GET /quorate/v1/configs/clients`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Clients"))]
 pub struct ConfigListenerPage {
     pub total: usize,
-    /// Number of clients that have the current content.
+    /// Number of listeners that have the current content.
     pub current: usize,
     /// Number of nodes that did not respond.
     pub silent_nodes: usize,
-    /// Whether `clients` was truncated at the limit.
+    /// Whether the list was truncated.
     pub(crate) is_cut: bool,
     pub clients: Vec<ConfigListenerRow>,
     /// Whether the config does not exist, not even as a gray release.
@@ -250,19 +307,25 @@ pub struct ConfigListenerPage {
 
 /// The response of `GET /quorate/v1/suggestion`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClosestMatch {
     pub suggestion: Option<ItemSuggestion>,
 }
 
+/// A client that listens to a config.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigListenerRow {
     pub address: String,
     pub app: String,
     pub(crate) tag: String,
+    #[cfg_attr(test, schemars(extend("enum" = ["http", "grpc"])))]
     pub protocol: String,
     pub node: String,
+    /// MD5 of the client's content. Null if the client has none or the MD5 is unknown.
     pub(crate) md5: Option<String>,
+    /// Whether the client has read the current version, or listens with its MD5.
     pub is_current: bool,
     #[serde(flatten)]
     pub facts: ListenerFacts,
@@ -271,31 +334,36 @@ pub struct ConfigListenerRow {
 /// The response of `GET /quorate/v1/gray`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GrayReleases", !default))]
 pub struct GrayPage<R = GrayRow> {
     pub(crate) total: usize,
     pub releases: Vec<R>,
+    /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
 }
 
 /// An active gray release. It has one of `addresses`, `tag` and `labels`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GrayRelease"))]
 pub struct GrayRow {
     #[serde(flatten)]
     pub config: ConfigName,
-    /// The gray release's name: `beta`, `tag_<tag>` or `labels_<expression>`.
+    /// beta, tag_ followed by the tag, or labels_ followed by the label expression.
     pub name: String,
     pub addresses: Option<Vec<String>>,
     pub tag: Option<String>,
+    /// Label expression. Present only for a release by label.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub labels: Option<String>,
-    /// `None`, like `bytes`, if the caller may see only the masked view.
+    /// Null, like bytes, without read permission.
     pub md5: Option<String>,
     pub(crate) bytes: Option<usize>,
     pub(crate) revision: u64,
-    /// The time of the last change, in Unix milliseconds.
+    /// Unix time in milliseconds.
     pub(crate) time: u64,
     pub(crate) user: String,
+    /// The author's IP address.
     pub(crate) address: String,
     pub(crate) may_write: bool,
 }
@@ -303,6 +371,7 @@ pub struct GrayRow {
 /// The response of `GET /quorate/v1/gray/release`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "GrayContent"))]
 pub struct GrayWithContent {
     #[serde(flatten)]
     pub(crate) release: GrayRow,
@@ -313,39 +382,47 @@ pub struct GrayWithContent {
 /// The body of `PUT /quorate/v1/gray/release`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LabelReleaseRequest {
-    /// A label expression.
+    /// Label expression of at most 1 KiB, such as zone=a,b&&canary=yes.
     pub labels: String,
     pub content: String,
+    /// Data key of content that the client encrypted.
     #[serde(default)]
     pub encrypted_data_key: String,
+    /// Note for the history.
     pub note: Option<String>,
-    /// The author. An authenticated caller's name takes precedence.
+    /// Author for the history, if the caller is not authenticated.
     pub user: Option<String>,
 }
 
 /// The response of `PUT` and `DELETE /quorate/v1/gray/release`.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct GrayChangeResult {
-    /// The gray release's name.
+    /// Name of the gray release.
     pub(crate) name: String,
     pub(crate) revision: u64,
 }
 
 /// The response of `POST /quorate/v1/configs/check`.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Checked"))]
 pub struct SyntaxCheck<Warning = SyntaxProblem> {
-    /// The first syntax error, or `None` if the content is well-formed.
+    /// The first syntax error, or null if the content is well-formed.
     pub mistake: Option<SyntaxProblem>,
-    /// The likely mistakes in well-formed content.
+    /// Likely mistakes in well-formed content. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SyntaxProblem {
+    /// Line number, starting at 1.
     pub line: usize,
+    /// Column in UTF-16 code units, starting at 1.
     pub column: usize,
     pub text: String,
 }
@@ -353,16 +430,21 @@ pub struct SyntaxProblem {
 /// The response of `POST /quorate/v1/changes` and of a rollback.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Done"))]
 pub struct ChangesResult {
-    /// The revision at which the changes were applied. `None` only in the CLI's output, if there
-    /// was nothing to change.
+    /// The revision at which the changes were applied.
+    // `None` only in the CLI's output, if there was nothing to change.
+    #[cfg_attr(test, schemars(with = "u64"))]
     pub revision: Option<u64>,
+    /// Number of configs in the change.
     pub(crate) changes: usize,
+    /// Delivery to listeners. Present only if waitForListeners was set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listeners: Option<DeliveryReport>,
+    /// The data that the operation leaves out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omissions: Vec<Omission>,
-    /// After a rollback, the clients that had received the change.
+    /// After a rollback, up to 100 listeners that may need a restart.
     #[serde(default, rename = "restartAddresses", skip_serializing_if = "Vec::is_empty")]
     pub restart_addresses: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -372,17 +454,23 @@ pub struct ChangesResult {
 /// The response of `GET /quorate/v1/events`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Events"))]
 pub struct EventList {
+    /// Cursor to send as after in the next request. Always present.
     pub next: String,
     pub configs: Vec<ConfigEvent>,
     pub services: Vec<ServiceName>,
-    /// The names of the resource lists that the client must reload completely, because the server
-    /// cannot report their changes individually.
+    /// Lists that the client must reload completely.
+    #[cfg_attr(test, schemars(extend("items" = {"enum": [
+        "configs", "services", "namespaces", "members", "access",
+    ]})))]
     pub again: Vec<String>,
 }
 
+/// A config that has changed.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigEvent {
     #[serde(flatten)]
     pub name: ConfigName,

@@ -8,12 +8,13 @@ use crate::domain::cluster::encryption::NodeEncryptionState;
 /// The response of `GET /quorate/v1/encryption`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EncryptionStatus {
-    /// `None` if encryption is off.
+    /// Null if encryption is off.
     pub active_key: Option<String>,
-    /// Whether every member reports that all its files use the active key.
+    /// Whether all files of all members use the active key.
     pub is_complete: bool,
-    /// The keys of the retained scheduled backups.
+    /// Keys of the retained scheduled backups.
     pub backup_keys: Vec<String>,
     pub has_plaintext_backups: bool,
     pub nodes: Vec<NodeEncryption>,
@@ -22,25 +23,28 @@ pub struct EncryptionStatus {
 /// The keys and files of one member.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeEncryption {
     pub id: String,
     /// The member's HTTP address.
     pub address: String,
     pub state: NodeEncryptionState,
     pub error: Option<String>,
-    /// The keys in the member's key file.
+    /// Keys in the member's key file.
     pub available_keys: Vec<String>,
-    /// The keys that the member's files use.
+    /// Keys that the member's files use.
     pub needed_keys: Vec<String>,
     pub plaintext_files: u32,
     /// The number of files that do not use the active key.
     pub pending_files: u32,
+    /// Directories that are never rewritten.
     pub leftovers: Vec<LeftoverDirectory>,
 }
 
 /// A directory with old data, which the node never rewrites.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LeftoverDirectory {
     pub path: String,
     pub keys: Vec<String>,
@@ -50,13 +54,16 @@ pub struct LeftoverDirectory {
 /// The request of `POST /quorate/v1/encryption/rotate`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RotateKey {
+    #[cfg_attr(test, schemars(with = "String"))]
     pub key_id: KeyId,
 }
 
 /// The response of `POST /quorate/v1/encryption/rotate`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeyRotated {
     pub(crate) active_key: String,
     pub(crate) revision: u64,

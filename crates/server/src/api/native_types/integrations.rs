@@ -7,12 +7,14 @@ use crate::domain::safe_changes::integrations::webhook_api::WebhookSummary;
 
 /// The response of `GET /quorate/v1/endpoints`.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EndpointList<R = EndpointSummary> {
     pub endpoints: Vec<R>,
 }
 
 /// The response of `GET /quorate/v1/webhooks`.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct WebhookList<R = WebhookSummary> {
     pub webhooks: Vec<R>,
 }

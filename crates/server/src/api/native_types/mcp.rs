@@ -5,26 +5,28 @@ use serde::{Deserialize, Serialize};
 /// The body of `POST /quorate/v1/mcp/update`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "McpUpdate"))]
 pub struct McpUpdateRequest {
     #[serde(default)]
     pub namespace: String,
     pub name: String,
-    /// The version to change, by default the latest.
+    /// By default the latest. Required for set_latest.
     pub version: Option<String>,
     pub action: McpUpdateAction,
-    /// The tool to enable or disable, instead of the whole version.
+    /// The tool to enable or disable, instead of the version.
     pub tool: Option<String>,
     pub note: Option<String>,
-    /// Whether to submit the change as a rollout.
+    /// Submit the change as a rollout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub request_approval: bool,
-    /// The reason for bypassing the policy.
+    /// Reason for bypassing the policy. Needs the administer permission on the name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub emergency: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum McpUpdateAction {
     SetLatest,
     Enable,
@@ -34,6 +36,7 @@ pub enum McpUpdateAction {
 /// The version that an update changed.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "McpUpdated"))]
 pub struct McpUpdateResult {
     pub(crate) namespace: String,
     pub(crate) name: String,

@@ -18,6 +18,7 @@ use crate::domain::safe_changes::strategy::Strategy;
 /// The response of `GET /quorate/v1/rollouts`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
 pub struct RolloutList<R = RolloutView> {
     pub rollouts: Vec<R>,
     pub next: Option<String>,
@@ -26,6 +27,7 @@ pub struct RolloutList<R = RolloutView> {
 /// A rollout. In a list, `gates`, `clients` and `timeline` are empty.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Rollout"))]
 pub struct RolloutView {
     /// 0 in a dry run.
     pub id: u64,
@@ -34,62 +36,79 @@ pub struct RolloutView {
     pub author: String,
     pub reason: String,
     pub(crate) request_id: Option<String>,
+    /// Time of creation, in Unix milliseconds.
     pub created: u64,
+    /// Time of the last change, in Unix milliseconds.
     pub(crate) updated: u64,
+    /// Earliest start, in Unix milliseconds.
     pub(crate) not_before: Option<u64>,
+    /// Latest start, in Unix milliseconds.
     pub not_after: u64,
-    /// The revision of the rollout's last change.
+    /// Revision of the rollout's last change.
     pub revision: u64,
     pub changes: Vec<RolloutChangeView>,
     /// The MCP server or agent, if the AI registry created the rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry_name: Option<String>,
-    /// `None` for an inline strategy, and for a rollout without steps.
+    /// Null for an inline strategy, and for a rollout without steps.
     pub strategy_name: Option<String>,
     pub strategy: Strategy,
     pub required_approvals: u32,
     pub approvals: Vec<UserAndTime>,
-    /// The current step, starting at 1.
+    /// Current step, starting at 1.
     pub step: Option<usize>,
+    /// Start of the step, in Unix milliseconds.
     pub(crate) step_started: Option<u64>,
-    /// `None` until the cohort has the new content.
+    /// Expected end of the bake time, in Unix milliseconds. Null until the cohort has the new
+    /// content.
     pub bake_ends: Option<u64>,
+    /// Reason the rollout is paused or has ended.
     pub cause: Option<RolloutCause>,
+    /// Reason a pending rollout has not started.
     pub waiting: Option<RolloutWait>,
-    /// The revision that published the changes.
+    /// Revision that published the changes.
     pub completed_revision: Option<u64>,
     pub reverted: Option<UserAndTime>,
+    /// The last rollout that had one of the same contents and was rolled back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back_before: Option<u64>,
+    /// The clients that still fail their probes after a rollback. Absent while that is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unrecovered: Option<Vec<String>>,
     /// Absent in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redelivery: Option<RedeliveryOffer>,
-    /// The actions that the caller may take now.
+    /// Actions that the caller may take now.
     pub(crate) actions: Vec<RolloutAction>,
+    /// The leader's latest results. Only in GET /rollouts/{id}.
     pub gates: Vec<GateResult>,
     pub clients: Option<ClientsByVersion>,
+    /// Empty in a list.
     pub timeline: Vec<TimelineEntry>,
-    /// Only in the response to a creation.
+    /// Only in the response to a creation, and omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
+/// One change of a rollout.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutChangeView {
     #[serde(flatten)]
     pub change: PlannedChange,
-    /// `None` if the diff was not requested, is too large, or a version is no longer stored.
+    /// Null without diff=true, if a version is no longer stored, or after 32 MiB or 10 seconds of
+    /// diffs.
     #[serde(default)]
     pub diff: Option<ContentDiff>,
-    /// The metadata fields that change. Empty without `diff`.
+    /// The metadata fields that change. Empty if diff is null. The value of encryptedDataKey is not
+    /// shown.
     #[serde(default)]
     pub metadata: Vec<MetadataChange>,
 }
 
 /// The reason a pending rollout has not started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutWait {
     pub(crate) code: WaitReason,
     pub message: String,
@@ -97,6 +116,7 @@ pub struct RolloutWait {
 
 /// The response of `GET /quorate/v1/configs/rollouts`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OpenChangeList {
     #[serde(default)]
     pub changes: Vec<OpenChangeRow>,
@@ -104,10 +124,12 @@ pub struct OpenChangeList {
 
 /// A config that a pending, running or paused rollout changes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OpenChangeRow {
     #[serde(flatten)]
     pub name: ConfigName,
     pub operation: PlannedOperation,
     pub rollout: u64,
+    #[cfg_attr(test, schemars(with = "String", extend("enum" = ["pending", "running", "paused"])))]
     pub state: RolloutState,
 }

@@ -11,6 +11,7 @@ use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
 /// The fields that identify a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServiceName {
     pub namespace: String,
     pub group: String,
@@ -30,33 +31,41 @@ impl From<&ServiceKey> for ServiceName {
 /// The response of `GET /quorate/v1/services`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Services", !default))]
 pub struct ServiceList<R = ServiceRow> {
     pub(crate) total: usize,
     pub services: Vec<R>,
+    /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
 }
 
 /// A service with the numbers of its clusters and instances.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Service"))]
 pub struct ServiceRow {
     #[serde(flatten)]
     pub name: ServiceName,
     pub(crate) clusters: usize,
     pub instances: usize,
     pub healthy: usize,
-    /// The number of instances whose health nothing checks.
+    /// Number of persistent instances without a health check.
     pub unchecked: usize,
     pub enabled: usize,
     pub(crate) disabled: usize,
-    /// The number of instances that receive traffic.
+    /// Instances that receive traffic: enabled, with a weight above 0, and healthy or protected.
     pub(crate) available: usize,
-    /// The service's overall health. Older servers omit this field, `disabled` and `available`.
+    /// down: no healthy instance receives traffic, or the service has lost its instances. degraded:
+    /// some instance is unhealthy, is disabled or has the weight 0. empty: no instances.
+    // Older servers omit this field, `disabled` and `available`.
+    #[cfg_attr(test, schemars(with = "ServiceStatus"))]
     pub status: Option<ServiceStatus>,
-    /// The beginning and the cause of the status `down`.
+    /// The beginning and the cause of the status down, and the subscribers at that time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,
     pub(crate) is_ephemeral: bool,
+    /// Whether the protection threshold is reached, so that clients also receive unhealthy
+    /// instances.
     pub(crate) is_protected: bool,
     pub(crate) may_write: bool,
 }
@@ -64,16 +73,20 @@ pub struct ServiceRow {
 /// The response of `GET /quorate/v1/services/instances`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Instances", !default))]
 pub struct InstanceList<R = InstanceRow> {
     pub(crate) total: usize,
     pub instances: Vec<R>,
+    /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
     /// The instance counts of the whole service, regardless of the request's filter.
+    #[cfg_attr(test, schemars(with = "ServiceRow"))]
     pub service: Option<ServiceRow>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstanceRow {
     pub ip: String,
     pub port: u16,
@@ -82,19 +95,26 @@ pub struct InstanceRow {
     pub is_healthy: bool,
     pub is_enabled: bool,
     pub is_ephemeral: bool,
+    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, String>"))]
     pub metadata: Map<String, Value>,
+    /// Why the instance is unhealthy. Null for a healthy instance.
     pub unhealthy: Option<UnhealthyCause>,
-    /// False if only operators set the health. Older servers omit this field.
+    /// False for a persistent instance whose health checker is NONE.
+    // Older servers omit this field.
+    #[cfg_attr(test, schemars(with = "bool"))]
     pub is_checked: Option<bool>,
-    /// Whether the instance is unhealthy but receives traffic because of the protection threshold.
+    /// Whether the instance is unhealthy but receives traffic, because its service or cluster has
+    /// reached the protection threshold.
     pub is_protected: bool,
-    /// The fields that an operator has set, and `deleted` while a deleted instance stays disabled.
+    /// The fields that an operator's override determines: enabled, weight and metadata.KEY.
+    /// Includes deleted during the minute for which an instance stays disabled after its deletion.
     pub overrides: Vec<String>,
 }
 
 /// The response of `POST /quorate/v1/services/instances`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InstancesUpdated {
     pub revision: u64,
     pub instances: usize,

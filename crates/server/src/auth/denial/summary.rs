@@ -30,18 +30,19 @@ const FROM_AUDIT_LOG: &str = "recorded in the audit log before this node started
 /// Denials with the same caller, resource and action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DenialSummary {
     /// Empty for an unauthenticated caller.
     pub user: String,
     pub address: String,
-    /// The client's self-reported name.
+    /// Name that the client reports.
     pub client: String,
     /// The denied resource. A key is written as in a permission, such as `dev:G:config/app`.
     pub resource: String,
     pub action: String,
     pub reason: String,
     pub count: u64,
-    /// Time of the last denial, in Unix milliseconds.
+    /// Last denial, in Unix milliseconds.
     pub last_ms: u64,
 }
 

@@ -46,14 +46,17 @@ const RANDOM_CHARS: usize = 43;
 
 /// The authorization URL, and the state that the console keeps during the login.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LoginRedirect {
+    /// URL to send the browser to.
     address: String,
     kept: LoginTicket,
 }
 
-/// The state that ties an authorization response to the browser that started the login.
+/// State of a pending login. Keep it private, and send it unchanged to /quorate/v1/login/end.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LoginTicket {
     /// Name of the role mapping.
     issuer: String,
@@ -66,6 +69,7 @@ pub(crate) struct LoginTicket {
 /// started the login.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct AuthorizationResponse {
     kept: LoginTicket,
     code: String,

@@ -21,6 +21,7 @@ const PEER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientCounts {
     /// The processes that have a connection, a long poll or an instance with heartbeats.
     pub clients: usize,
@@ -31,10 +32,12 @@ pub struct ClientCounts {
 /// The response of `GET /quorate/v1/access/clients`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AffectedClients {
     /// The clients that disabling or deleting the user affects.
     pub all: ClientCounts,
-    /// The clients that a password change affects. The user's other API tokens stay valid.
+    /// The clients that a password change without an overlap affects. The user's other API tokens
+    /// stay valid.
     pub with_password: ClientCounts,
     /// Whether a node did not respond, or a size limit left out clients.
     pub is_partial: bool,

@@ -43,13 +43,15 @@ const CHECKPOINT_MINUTES: u32 = 10;
 /// The matching audit records, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Audit"))]
 pub struct AuditPage {
+    /// The newest matching records, oldest first.
     pub records: Vec<AuditRecord>,
-    /// Whether the page is incomplete: older records were omitted, or some could not be read.
+    /// Whether older records were omitted, or some could not be read.
     pub is_cut: bool,
     /// Number of nodes that did not respond.
     pub silent_nodes: usize,
-    /// The cursor of the next, older page.
+    /// Cursor of the next, older page. Present only with limit or after.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<String>,
 }
@@ -193,6 +195,7 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
 
 /// The verification result for one node's files.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeAuditCheck {
     pub node: String,
     #[serde(flatten)]
@@ -209,12 +212,15 @@ pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> io::Result<NodeAudit
 /// The verification result for the whole cluster.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AuditCheck"))]
 pub struct ClusterAuditCheck {
+    /// True if all nodes responded and every hash chain is intact.
     pub is_whole: bool,
-    /// The result for the replicated log.
+    /// The replicated log.
     pub changes: ChainCheck,
     /// The result for each node's files.
     pub nodes: Vec<NodeAuditCheck>,
+    /// Number of nodes that did not respond.
     pub silent_nodes: usize,
 }
 

@@ -32,12 +32,13 @@ const MAX_ENTRIES: usize = 1000;
 /// The users and roles to import.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AccessImport {
     #[serde(default)]
     pub users: Vec<NewUser>,
     #[serde(default)]
     pub roles: Vec<NewRole>,
-    /// Whether to overwrite existing entries that differ.
+    /// Overwrite entries that differ.
     #[serde(default)]
     pub replace: bool,
     /// Whether to report the result without writing.
@@ -47,9 +48,10 @@ pub struct AccessImport {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NewUser {
     pub name: String,
-    /// The bcrypt password hash. Without one, the user is created disabled.
+    /// bcrypt hash. Without one, the user is created disabled.
     pub hash: Option<String>,
     #[serde(default)]
     pub roles: BTreeSet<String>,
@@ -61,6 +63,7 @@ pub struct NewUser {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NewRole {
     pub name: String,
     #[serde(default)]
@@ -70,15 +73,15 @@ pub struct NewRole {
 /// The result of an import. Each string is a line of text about one user, role or permission.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AccessImported"))]
 pub struct ImportReport {
-    /// The users and roles that were created.
+    /// Created users and roles.
     pub taken: Vec<String>,
-    /// The users and roles that exist with other values. They were overwritten if `replace` was
-    /// set.
+    /// Entries that differ; overwritten only with replace.
     pub changed: Vec<String>,
-    /// Created users that cannot log in until an administrator enables them.
+    /// Created users that cannot log in yet.
     pub disabled: Vec<String>,
-    /// The users, roles and permissions that are invalid or unsupported.
+    /// Invalid or unsupported entries.
     pub not_understood: Vec<String>,
 }
 

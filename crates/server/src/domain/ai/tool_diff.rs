@@ -47,7 +47,9 @@ const ANNOTATIONS: [&str; 6] =
 
 /// The differences between two tool specifications.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ToolsDiff {
+    /// The worst impact of any change. unknown means that a change could not be classified.
     pub(crate) impact: ChangeImpact,
     /// The tools that differ, sorted by name.
     tools: Vec<ToolDiff>,
@@ -68,7 +70,9 @@ impl ToolsDiff {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ToolDiff {
+    /// The tool, or * for changes that belong to no single tool.
     name: String,
     status: ToolStatus,
     impact: ChangeImpact,
@@ -77,6 +81,7 @@ struct ToolDiff {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 enum ToolStatus {
     Added,
     Removed,

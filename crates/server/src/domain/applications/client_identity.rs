@@ -8,10 +8,11 @@ use crate::auth::MAX_CLIENT_CHARS;
 /// The attributes that tell clients apart. An unknown attribute is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientIdentity {
     /// The IP address that gray rules match. A gRPC client reports it itself.
     pub address: String,
-    /// The application name that the client sent.
+    /// The reported or inferred name, or empty. Only a response has an inferred one.
     pub application: String,
     pub user: String,
     /// The SDK and its version as the client sent them, such as `Nacos-Java-Client:v2.4.3`.
@@ -62,6 +63,7 @@ const fn without_direction(character: char) -> char {
 /// The origin of a client's displayed name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum NameSource {
     Reported,
     Service,

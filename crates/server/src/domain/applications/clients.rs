@@ -46,18 +46,21 @@ static QUERIES: Semaphore = Semaphore::const_new(4);
 /// A page of clients, those with problems first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientPage {
     pub total: usize,
     /// Number of the `total` clients that have a problem.
     pub with_problems: usize,
     pub clients: Vec<ClientRow>,
+    /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
     /// Number of nodes that did not respond.
     pub silent_nodes: usize,
     /// Whether a limit left out clients or suggestions.
     pub is_cut: bool,
-    /// Number of the `total` clients with each SDK version.
+    /// Number of matching clients with each SDK version.
     pub sdks: BTreeMap<String, usize>,
+    /// All matching clients by name, those with problems first. Present with summary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applications: Option<Vec<ApplicationRow>>,
 }
@@ -72,6 +75,7 @@ pub(crate) struct ClientFindings {
 
 /// A problem, and the clients that have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) struct ClientCause {
     pub(crate) finding: ClientFinding,
     pub(crate) clients: usize,
@@ -79,6 +83,7 @@ pub(crate) struct ClientCause {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ClientExample {
     pub(crate) id: String,
     pub(crate) application: String,

@@ -10,6 +10,7 @@ use super::client_identity::ClientIdentity;
 /// The way in which a client ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum EndKind {
     /// It removed its last instance. It can still be connected while it drains.
     Deregistered,
@@ -24,6 +25,7 @@ pub enum EndKind {
     /// Quorate closed the connection, because its credential was revoked or has expired. Released
     /// programs reject a kind that they do not know, so it is encoded as [`Self::Unknown`].
     #[serde(rename(serialize = "unknown"))]
+    #[cfg_attr(test, schemars(skip))]
     Revoked,
     /// It is absent or has no healthy instance, and no node knows why.
     Unknown,

@@ -7,15 +7,19 @@ use super::item::{ClientItemKind, ItemName, ItemSuggestion};
 use crate::codec::date::iso8601_seconds;
 use crate::codec::shell::quote;
 
-/// A problem of a client. Clients with the same cause have equal findings.
+/// A problem of a client. Later releases can add kinds. Clients with the same cause have equal
+/// findings.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ClientFinding {
     /// `user` is empty if no user has the name that was sent.
     LoginFailed {
+        /// Empty if unknown.
         user: String,
-        /// Set if the server has closed the client's connections because of its credential.
+        /// Present if the server closed the client's connections because of its credential.
         #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, schemars(with = "String", extend("enum" = ["permission_revoked"])))]
         cause: Option<ChangeCause>,
     },
     /// An SDK logged in over HTTP, but did not connect to this gRPC port.
@@ -24,13 +28,16 @@ pub enum ClientFinding {
     },
     /// `user` is empty if the client has no valid credentials.
     Denied {
+        /// Empty if unknown.
         user: String,
         action: String,
         resource: String,
     },
     /// The client uses `namespace`, which resembles the namespace `id` or lacks its items.
     WrongNamespace {
+        /// The ID that the client uses.
         namespace: String,
+        /// The intended ID.
         id: String,
     },
     Missing {
@@ -47,6 +54,7 @@ pub enum ClientFinding {
     /// A config was deleted while the client listened. `user` is empty if the author is unknown.
     Deleted {
         item: ItemName,
+        /// Empty if unknown.
         user: String,
         revision: u64,
     },

@@ -11,6 +11,7 @@ use crate::auth::{Resource, ResourceKind, ResourcePath};
 /// The kind of an item. Locks and entries of the AI registry appear only in denials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ClientItemKind {
     Config,
     Service,
@@ -19,6 +20,7 @@ pub enum ClientItemKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ItemName {
     pub kind: ClientItemKind,
     pub namespace: String,
@@ -74,6 +76,7 @@ impl fmt::Display for ItemName {
 /// The way in which a client uses an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ItemRelation {
     Listens,
     Subscribes,
@@ -86,6 +89,7 @@ pub enum ItemRelation {
 /// The state of a client's use of an item, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ItemStatus {
     Denied,
     Missing,
@@ -101,6 +105,7 @@ pub enum ItemStatus {
 /// The way in which an existing item differs from a requested one, likeliest mistake first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) enum NameDifference {
     /// The requested namespace is the display name of the item's namespace, or a misspelled ID.
     NamespaceId,
@@ -114,6 +119,7 @@ pub(crate) enum NameDifference {
 
 /// The existing item that a client probably meant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ItemSuggestion {
     pub(crate) difference: NameDifference,
     pub item: ItemName,

@@ -21,6 +21,7 @@ const KEY_CHECK_TIME: Duration = Duration::from_secs(3);
 /// A member's progress in converting its files to the active key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum NodeEncryptionState {
     /// The cluster has no active key.
     Off,

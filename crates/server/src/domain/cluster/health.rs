@@ -22,12 +22,13 @@ pub(crate) const PROGRESS: PeerMethod<(), NodeProgress> =
 /// The state of the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Quorum {
     voters: usize,
     reachable_voters: usize,
     has_quorum: bool,
     has_leader: bool,
-    /// The number of additional voters that can fail without loss of the quorum.
+    /// Number of further voter failures that leave a quorum.
     fault_tolerance: usize,
     /// Whether this node's data may be behind the cluster's.
     pub(crate) is_stale: bool,
@@ -53,6 +54,7 @@ impl Quorum {
 /// The machine-readable identifier of an alarm, which does not change between releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) enum AlarmCode {
     QuorumLost,
     MemberUnreachable,
@@ -117,16 +119,19 @@ impl AlarmCode {
 
 /// An alarm with a stable code, from which a client can build a message in its own language.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct CodedAlarm {
     code: AlarmCode,
-    /// The HTTP addresses of the members that the alarm is about.
+    /// HTTP addresses of the members concerned. Empty unless the caller may read cluster/members.
     nodes: Vec<String>,
-    /// The condition and remedy in English.
+    /// Condition and remedy in English. Null for quorum_lost and member_unreachable, and unless the
+    /// caller may read cluster/members.
     message: Option<String>,
 }
 
 /// The quorum and the active alarms.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
 pub(crate) struct ClusterHealth {
     #[serde(flatten)]
     quorum: Quorum,
@@ -245,14 +250,16 @@ pub(crate) fn last_entry_time(node: &Node) -> u64 {
     node.store().with_state(|state| state.header().time.0)
 }
 
-/// A member's replication lag. The numbers are `None` if the member did not respond.
+/// A member's replication lag. The numbers are null if the member did not respond.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct MemberLag {
-    /// The node ID in hexadecimal.
+    /// Node ID in hexadecimal.
     id: String,
     applied_index: Option<u64>,
-    /// The number of committed entries that the member has not applied.
+    /// Committed entries that the member has not applied. Null if it did not respond within 1
+    /// second.
     lag: Option<u64>,
 }
 

@@ -15,12 +15,14 @@ use crate::domain::operation::scan_cancellation::Cancellation;
 /// The counts for one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NamespaceCounts {
     pub id: String,
     pub(crate) name: String,
     pub(crate) configs: usize,
     pub(crate) services: usize,
-    /// The size that counts against the data quota, if the caller may read all of its configs.
+    /// The size that counts against the data quota. Null unless the caller may read all
+    /// configurations of the namespace.
     pub bytes: Option<u64>,
 }
 

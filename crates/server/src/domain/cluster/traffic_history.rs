@@ -21,14 +21,15 @@ const MAX_POINTS: usize = 360;
 /// The traffic of one interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct TrafficPoint {
-    /// The end of the interval, as Unix time in milliseconds.
+    /// Unix time in milliseconds at the end of the interval.
     time: u64,
     /// HTTP requests that this node completed.
     http_requests: u64,
-    /// Config changes in the whole cluster, including deletions and gray releases.
+    /// Config changes in the whole cluster, including deletions.
     publishes: u64,
-    /// Open HTTP and gRPC connections at the end of the interval.
+    /// Open HTTP and gRPC connections to this node.
     connections: usize,
 }
 

@@ -38,6 +38,21 @@ pub enum BulkOperation {
     Migrate,
 }
 
+#[cfg(test)]
+impl schemars::JsonSchema for ConfigKind {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "ConfigKind".into()
+    }
+
+    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        schemars::json_schema!({
+            "description": "The kind of data that a configuration holds.",
+            "type": "string",
+            "enum": Self::ALL.map(Self::as_str),
+        })
+    }
+}
+
 impl ConfigKind {
     pub(crate) const ALL: [Self; 5] =
         [Self::Ordinary, Self::Rules, Self::McpServer, Self::Agent, Self::MigrationState];

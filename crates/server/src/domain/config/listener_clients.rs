@@ -190,13 +190,17 @@ pub(crate) struct ConfigListener {
 /// The facts that the model of applications has about a listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListenerFacts {
+    /// The name in the client list. app is the name that the client sent.
     pub application: String,
     name_source: NameSource,
     #[serde(skip_serializing_if = "Option::is_none")]
     client_id: Option<String>,
+    /// Revision that wrote the content that the client holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
+    /// Name of the gray release that the client holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gray_release: Option<String>,
 }

@@ -285,18 +285,20 @@ pub(crate) struct AwaitedListeners {
 /// Delivery progress of a change, counting only listeners that existed before the change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DeliveryReport {
-    /// Number of listeners that the change is meant for, on all nodes that responded.
+    /// Number of listeners just before the change, without those that a gray release holds back.
     pub total: usize,
-    /// Number of those listeners that are known to be up to date.
+    /// Number of those listeners that are confirmed to have the new content.
     pub reached: usize,
-    /// Number of nodes that did not respond, before or after the change.
+    /// Number of nodes that did not report their listeners. Omitted if all nodes responded.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) silent_nodes: usize,
-    /// Number of further listeners that do not receive the change because of a gray release.
+    /// Number of listeners that a gray release keeps from receiving the change. Omitted if there
+    /// are none.
     #[serde(skip_serializing_if = "is_zero")]
     pub held_back: usize,
-    /// The names of those gray releases.
+    /// The names of those gray releases. Omitted if there are none.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub gray_releases: BTreeSet<String>,
 }

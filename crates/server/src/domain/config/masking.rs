@@ -225,18 +225,21 @@ impl RevealAuditor<'_> {
     }
 }
 
-/// The two texts of a diff. `None` stands for a version that does not exist.
+/// The two texts of a diff. Null stands for a version that does not exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ContentDiff {
+    /// Null if the version does not exist.
     pub before: Option<String>,
+    /// In a masked view, "(changed)" or "(not compared)" can follow a masked value.
     pub after: Option<String>,
     /// Whether the texts are masked views.
     pub is_masked: bool,
-    /// Whether the versions differ. Their views can still be equal, because views omit comments.
+    /// Whether the versions differ, even if only in comments, which masked views omit.
     pub(crate) is_changed: bool,
     pub(crate) may_reveal: bool,
-    /// The reason that a side shows none of its content.
+    /// Present if the whole content of a side is hidden.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) hidden: Option<HiddenReason>,
 }

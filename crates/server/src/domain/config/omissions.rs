@@ -6,9 +6,10 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
-/// The reason for an [`Omission`].
+/// The reason that an operation leaves an item out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum OmissionReason {
     /// The operation skipped the config.
     Skipped,
@@ -29,13 +30,14 @@ pub enum OmissionReason {
     Other,
 }
 
-/// One item that an operation left out.
+/// One item that an operation leaves out. `group` and `dataId` are empty for a whole namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Omission {
     pub reason: OmissionReason,
     pub namespace: String,
-    /// Empty, like `data_id`, for a whole namespace.
+    /// Empty, like `dataId`, for a whole namespace.
     pub group: String,
     pub data_id: String,
     /// The description for the user, which includes the name.

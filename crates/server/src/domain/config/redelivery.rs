@@ -30,13 +30,14 @@ use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 const MAX_CONFIGS: usize = 20;
 const MAX_ADDRESSES: usize = 100;
 
-/// A redelivery that the caller can make.
+/// A redelivery of restored content that the caller can make.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Redelivery"))]
 pub struct RedeliveryOffer {
-    /// The revision that restored the content.
+    /// The revision that restored the content. The value for redeliver in POST /changes/rollback.
     pub revision: u64,
-    /// Whether a policy blocks direct writes to one of the configs.
+    /// Whether a policy blocks it without emergency.
     pub needs_emergency: bool,
 }
 

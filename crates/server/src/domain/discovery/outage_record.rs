@@ -13,13 +13,15 @@ const PREFIX: &str = "outage\u{2}";
 /// A period in which a service has no serving instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Outage {
     pub since_ms: u64,
     /// The cause of the last change, unless the node that recorded it did not respond.
+    #[cfg_attr(test, schemars(with = "Option<crate::codec::json_schema::CauseSchema>"))]
     pub cause: Option<ChangeCause>,
     /// The number of subscribers and polling callers when the outage began.
     pub(crate) subscribers: usize,
-    /// Whether the announcement has named a change on which starts fail.
+    /// Whether the announcement named a change on which starts fail.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_failed_starts: bool,
 }

@@ -55,6 +55,7 @@ impl MetadataFilter {
 /// The health of a service as its clients see it. Sorting by it puts failing services first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ServiceStatus {
     /// No healthy instance receives traffic.
     Down,

@@ -11,18 +11,20 @@ use crate::domain::safe_changes::events::ring;
 use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
 use crate::platform::clock;
 
+/// A change that preceded a failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SuspectChange {
     #[serde(flatten)]
     pub(crate) config: EventKey,
-    /// `None` if the change deleted the config.
+    /// Null for a deletion.
     pub(crate) revision: Option<u64>,
-    /// The rollout that published the change, if it can be reverted.
+    /// The rollout that published it in the last 72 hours.
     rollout: Option<u64>,
-    /// 0 if a running client received the change before it failed.
+    /// 0 if a running client received it before it failed.
     pub(crate) failed_starts: usize,
-    /// `None` unless the revision is the config's current one.
+    /// The command that undoes it, if it is the current version.
     undo: Option<String>,
 }
 

@@ -24,6 +24,7 @@ pub(crate) const UNHEALTHY_CAUSES: PeerMethod<UnhealthyCausesParams, Vec<Option<
 /// A stable, machine-readable code for the reason that an instance is unhealthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 enum UnhealthyReason {
     HeartbeatMissed,
     /// The client registered the instance as unhealthy.
@@ -48,12 +49,13 @@ enum UnhealthyReason {
 /// The reason that an instance is unhealthy, with its details.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnhealthyCause {
     reason: UnhealthyReason,
     http_status: Option<u16>,
-    /// The Unix time in milliseconds of the last failed check or of the last heartbeat.
+    /// Unix time in milliseconds of the last failed check or the last heartbeat.
     time: Option<u64>,
-    /// The HTTP address of the node that checks the instance or owns its registration.
+    /// HTTP address of the node that checks the instance or owns its registration.
     node: Option<String>,
 }
 

@@ -21,16 +21,18 @@ use crate::settings::units;
 pub(crate) const STANDARD: &str = "standard";
 /// The names with a fixed meaning in a request, which a policy cannot define.
 pub(crate) const RESERVED_NAMES: [&str; 2] = ["default", "none"];
-const MAX_STEPS: usize = 10;
+pub(crate) const MAX_STEPS: usize = 10;
 /// Maximum number of addresses in all steps together.
 const MAX_ADDRESSES: usize = 1000;
 const MAX_BAKE: Duration = Duration::from_hours(24);
 const SELECTORS: [&str; 4] = ["count", "percent", "addresses", "labels"];
 
 /// The steps and gates of a rollout. Without steps, the changes are published to all clients at
-/// once. The serde form is the stored one; [`Strategy::parse`] also reads what users write.
+/// once.
+// The serde form is the stored one; `Strategy::parse` also reads what users write.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Strategy {
     pub steps: Vec<RolloutStep>,
     pub(crate) gates: Vec<GateSpec>,

@@ -44,8 +44,10 @@ const UNKNOWN_USER: &str = "(unknown user)";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct LoginBody<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LoginToken"))]
+pub(in crate::api::http) struct LoginBody<'a> {
     access_token: &'a str,
+    /// Lifetime in seconds.
     token_ttl: u64,
     global_admin: bool,
     username: &'a str,

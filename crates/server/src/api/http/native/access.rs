@@ -75,7 +75,10 @@ pub(crate) async fn count_clients(request: NativeRequest) -> NativeResult<Json<A
 /// The result of a change, or the report of an import.
 #[derive(Serialize)]
 #[serde(untagged)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(inline))]
 pub(crate) enum AccessOutcome {
+    /// Entries that differ; overwritten only with replace.
     Changed(AccessChangeResult),
     Imported(import::ImportReport),
 }
@@ -361,4 +364,50 @@ async fn check_safe_to_enforce(app: &App) -> Result<(), AccessChangeError> {
         "{text}\ngrant the missing permissions, then pass --force (these records remain for 24 \
          hours)"
     )))
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Access,
+            "listAccess",
+            "List users, roles, API tokens and identity providers",
+        )
+        .param(Param::flag(
+            "uses",
+            "Also ask all nodes when each token was last used. Must be the only parameter.",
+        ))
+        .response(200, "The access control records, without secrets")
+    }
+
+    pub(crate) fn list_denials() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Access,
+            "listDenials",
+            "List the requests that were denied, or would be in enforce mode",
+        )
+        .response(200, "The denials of all nodes, newest first")
+    }
+
+    pub(crate) fn count_clients() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Access,
+            "countAffectedClients",
+            "Count the connected clients and the instances that revoking a user's credentials \
+             would affect",
+        )
+        .param(Param::text("user", "The name of a local user.").required())
+        .response(200, "The counts of all nodes that responded within 1.5 s")
+    }
+
+    pub(crate) fn change() -> OperationSpec {
+        OperationSpec::new(Tag::Access, "changeAccess", "Make one access control change")
+            .body::<AccessChange>()
+            .response(200, "The result, or the report of an import")
+            .response(409, "The change is invalid")
+    }
 }

@@ -39,14 +39,30 @@ use crate::domain::operation::error::OperationError;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Changes"))]
 struct ChangesRequest {
+    /// The changes to apply. Each config may appear only once.
+    #[cfg_attr(test, schemars(length(min = 1, max = MAX_PARTS)))]
     changes: Vec<ChangePart>,
+    /// all, or a percentage such as 50%. Delays the response until that share of the configs'
+    /// listeners on all nodes has the new content, or until waitTimeoutMs has passed.
     wait_for_listeners: Option<String>,
+    /// Maximum time to wait for listeners, in milliseconds after the change is applied.
+    #[cfg_attr(test, schemars(range(min = 1, max = WAIT_MS.1), extend("default" = WAIT_MS.0)))]
     wait_timeout_ms: Option<u64>,
+    /// Author to record in the history. An authenticated user's name takes precedence, and the
+    /// field is ignored when access control is enforced.
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 128)))]
     user: String,
+    /// Reason for the change, stored in the history. One line without control characters. Requires
+    /// feature level 8.
+    #[cfg_attr(test, schemars(length(max = 256)))]
     note: Option<String>,
+    /// Reason for bypassing the namespace's policy, as one line of 1 to 256 characters. Requires
+    /// the administer permission on every config, and is recorded in the audit log and as an event.
     emergency: Option<String>,
+    /// Allow a change to the policy to end a freeze early.
     #[serde(default)]
     end_freeze: bool,
 }
@@ -179,4 +195,26 @@ fn parse_changes(
         items.push(item);
     }
     Ok(ParsedChanges { items, wait, emergency: request.emergency, ends_freeze: request.end_freeze })
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn apply() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Changes,
+            "applyChanges",
+            "Publish and remove several configs atomically, in one revision",
+        )
+        .param(Param::default_namespace())
+        .body::<ChangesRequest>()
+        .response(
+            200,
+            "The change is stored on disk by a majority of voters and applied on this node",
+        )
+        .response(409, "A precondition failed, or a policy or a running rollout blocks the change")
+        .response(413, "The changes exceed the size of one transaction")
+    }
 }

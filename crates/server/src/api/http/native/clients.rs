@@ -55,3 +55,51 @@ pub(super) async fn closest_match<K: Resource + Sync>(
     let item = ItemName::new(&**key);
     request.scan(move |app, _| clients::closest_match(&app.node, &caller, &item)).await
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Clients,
+            "listClients",
+            "List and diagnose the clients of all nodes",
+        )
+        .param(Param::text(
+            "client",
+            "Complete ID, IP address, application name or user. Adds the items of each \
+             client.",
+        ))
+        .param(Param::text("q", "Text in the application name, address, user or SDK"))
+        .param(Param::text("application", "Text in the application name"))
+        .param(Param::text("address", "IP address, or a part of one"))
+        .param(Param::text("user", "Text in the user name"))
+        .param(Param::text("sdk", "SDK, version prefix or both, such as Java 1.4"))
+        .param(Param::flag("problems", "Whether to list only clients with problems"))
+        .param(Param::flag("summary", "Whether to add applications"))
+        .param(Param::namespace_filter())
+        .param(Param::bounded(
+            "limit",
+            ROW_LIMITS,
+            "Page size. With client, the default is 20 and the maximum is 100.",
+        ))
+        .param(Param::after())
+        .param(Param::skip())
+        .response(200, "One page of clients, those with problems first")
+    }
+
+    pub(crate) fn suggestion() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Clients,
+            "getSuggestion",
+            "Find the closest match for a config or service",
+        )
+        .param(Param::namespace())
+        .param(Param::text("group", "Group").required())
+        .param(Param::text("dataId", "Data ID of a config"))
+        .param(Param::text("service", "Name of a service, instead of dataId"))
+        .response(200, "The closest other item that the caller may read")
+    }
+}

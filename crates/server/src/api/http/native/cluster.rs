@@ -257,3 +257,66 @@ fn summarize_comparison(comparison: &HashComparison, status: &Status) -> Cluster
         members,
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn change() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "changeMembership",
+            "Add, remove or replace members, or transfer leadership",
+        )
+        .body::<MembersChange>()
+        .response(200, "The change was made")
+        .response(409, "The leader rejected the change")
+    }
+
+    pub(crate) fn snapshot() -> OperationSpec {
+        OperationSpec::new(Tag::Cluster, "takeSnapshot", "Take a Raft snapshot on this node")
+            .response(200, "The snapshot was written")
+            .response(500, "The snapshot could not be written")
+    }
+
+    pub(crate) fn join() -> OperationSpec {
+        OperationSpec::new(Tag::Cluster, "joinCluster", "Make this node join another cluster")
+            .body::<Join>()
+            .response(200, "The node is joining")
+            .response(409, "The node cannot join")
+    }
+
+    pub(crate) fn keep() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "keepClusterData",
+            "Resolve a cluster ID conflict by keeping this node's data",
+        )
+        .response(200, "The node keeps its cluster")
+        .response(409, "The node has no conflict that it can resolve")
+    }
+
+    pub(crate) fn status() -> OperationSpec {
+        OperationSpec::new(Tag::Cluster, "getCluster", "Get this node's Raft state and the members")
+            .details(
+                "Unless access control is enforced, other callers receive it without problems, \
+                 waitsFor and waits.",
+            )
+            .param(
+                Param::flag("leader", "Return the leader's view instead, if the leader responds")
+                    .default(false),
+            )
+            .response(200, "This node's view of the cluster")
+    }
+
+    pub(crate) fn check() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "checkCluster",
+            "Compare the state hashes of all members at one revision",
+        )
+        .response(200, "The result, also if the states differ")
+        .response(409, "The cluster is at feature level 1")
+    }
+}

@@ -164,6 +164,44 @@ fn render(row: CatalogRow, unused: Option<&UnusedFilter>) -> ConfigSummary {
 }
 
 #[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(Tag::Configs, "listConfigs", "List configs")
+            .params(Param::config_filters())
+            .param(Param::text("app", "Application name pattern; * matches any characters"))
+            .param(Param::config_kinds())
+            .param(Param::text(
+                "tags",
+                "Comma-separated tag patterns. A config must match at least one.",
+            ))
+            .param(Param::text("type", "Comma-separated config types"))
+            .param(Param::text(
+                "unused",
+                "Lists only configs without a client read or listener in this period, such as \
+                 30d",
+            ))
+            .param(
+                Param::choice(
+                    "sort",
+                    &["name", "id", "time", "user"],
+                    "Sort key: name (namespace, group, data ID), id (data ID only), time (last \
+                     change) or user (last author)",
+                )
+                .default("name"),
+            )
+            .param(Param::choice(
+                "order",
+                &["asc", "desc"],
+                "Sort order. The default is desc when sorting by time, and asc otherwise.",
+            ))
+            .params(Param::page())
+            .response(200, "One page of configs")
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

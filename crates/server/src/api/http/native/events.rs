@@ -145,6 +145,30 @@ fn render(events: &InvalidationBatch) -> EventList {
 }
 
 #[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn poll() -> OperationSpec {
+        OperationSpec::new(Tag::Events, "pollEvents", "Wait for changes (long poll)")
+            .param(Param::text(
+                "after",
+                "The value of next from the previous response. If omitted, the request returns \
+                 immediately.",
+            ))
+            .param(Param::bounded(
+                "timeoutMs",
+                WAIT_LIMITS_MS,
+                "Maximum time to wait, in milliseconds",
+            ))
+            .response(
+                200,
+                "The changes since the cursor. The lists are empty if the request timed out.",
+            )
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -1,5 +1,4 @@
-//! `/quorate/v1/locks`: locks that only their holder can renew and release. Requests and responses
-//! are JSON, as described in `docs/openapi.json`.
+//! `/quorate/v1/locks`: locks that only their holder can renew and release.
 
 pub(crate) mod held;
 
@@ -19,34 +18,63 @@ use crate::domain::operation::error::OperationError;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LockWanted"))]
 struct AcquireRequest {
+    /// Lock name: 1 to 512 bytes without control characters. The Java SDK's LockService uses the
+    /// same names.
+    #[cfg_attr(test, schemars(length(min = 1, max = 512)))]
     name: String,
+    /// Name of the holder, reported to other clients that try to acquire the lock.
+    #[cfg_attr(test, schemars(length(min = 1, max = 512)))]
     owner: String,
+    /// Time to live in milliseconds, counted from the commit. The lock expires unless it is
+    /// renewed.
+    #[cfg_attr(test, schemars(range(min = 1, max = MAX_TTL.as_secs() * 1000)))]
     ttl_ms: u64,
 }
 
 /// A held lock. Send it to `/quorate/v1/locks/renew` to keep the lock.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LockHeld"))]
 pub(crate) struct LockLease {
+    /// Lock name: 1 to 512 bytes without control characters. The Java SDK's LockService uses the
+    /// same names.
+    #[cfg_attr(test, schemars(length(min = 1, max = 512)))]
     name: String,
+    /// Fencing token: the revision at which the lock was acquired. Each later holder gets a larger
+    /// token, so a protected resource can reject a stale holder.
     token: u64,
+    /// Time to live in milliseconds, counted from the commit. The lock expires unless it is
+    /// renewed.
+    #[cfg_attr(test, schemars(range(min = 1, max = MAX_TTL.as_secs() * 1000)))]
     ttl_ms: u64,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "LockReleased"))]
 struct ReleaseRequest {
+    /// Lock name: 1 to 512 bytes without control characters. The Java SDK's LockService uses the
+    /// same names.
+    #[cfg_attr(test, schemars(length(min = 1, max = 512)))]
     name: String,
+    /// Fencing token: the revision at which the lock was acquired. Each later holder gets a larger
+    /// token, so a protected resource can reject a stale holder.
     token: u64,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ReleasedLock {
+    /// Lock name: 1 to 512 bytes without control characters. The Java SDK's LockService uses the
+    /// same names.
+    #[cfg_attr(test, schemars(length(min = 1, max = 512)))]
     name: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct LockConflict {
     error: &'static str,
     /// The holder, or null if the lock has been released since.
@@ -115,4 +143,35 @@ pub(crate) async fn release(request: NativeRequest) -> NativeResult<Json<Release
     let released = lock::release(&app.node, &name, Revision(token), app.deadline()).await;
     released.map_err(|failure| lock_failed(&failure))?;
     Ok(ok(&ReleasedLock { name: text }))
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn acquire() -> OperationSpec {
+        OperationSpec::new(Tag::Locks, "acquireLock", "Acquire a lock")
+            .body::<AcquireRequest>()
+            .response(200, "The lock was acquired")
+            .raw(
+                409,
+                BodySpec::json::<LockConflict>(),
+                "The lock is already held. The owner field names the holder.",
+            )
+    }
+
+    pub(crate) fn renew() -> OperationSpec {
+        OperationSpec::new(Tag::Locks, "renewLock", "Renew a lock, with a TTL that starts now")
+            .body::<LockLease>()
+            .response(200, "The lock was renewed")
+            .response(409, "The lock is not held with this token")
+    }
+
+    pub(crate) fn release() -> OperationSpec {
+        OperationSpec::new(Tag::Locks, "releaseLock", "Release a lock")
+            .body::<ReleaseRequest>()
+            .response(200, "The lock was released")
+            .response(409, "The lock is not held with this token")
+    }
 }

@@ -59,6 +59,9 @@ where
 pub(crate) struct NativeRoute {
     pub(crate) handler: &'static dyn NativeHandler,
     pub(crate) options: &'static RouteOptions,
+    /// Returns the operation for `docs/openapi.json`, which omits Nacos's routes.
+    #[cfg(test)]
+    pub(crate) describe: Option<fn() -> super::openapi::operation::OperationSpec>,
 }
 
 impl NativeRoute {

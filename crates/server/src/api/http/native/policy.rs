@@ -1,5 +1,4 @@
 //! The routes for namespace policies: what applies to a config, validation of a draft, and freezes.
-//! They are described in `docs/openapi.json`.
 
 pub(crate) mod emergency;
 mod report;
@@ -31,9 +30,12 @@ use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PolicyDraft {
+    /// Namespace ID. Blank means public.
     #[serde(default)]
     namespace: String,
+    /// Content of QUORATE/policy.json.
     content: String,
 }
 
@@ -147,4 +149,41 @@ fn stored_freeze(request: FreezeRequest, now_ms: u64) -> Result<StoredFreeze, In
     // A freeze that starts now stores no start, so that it also holds on a node whose date is
     // slightly behind.
     Ok(StoredFreeze { from, until, weekly, utc_offset, reason })
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn show() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Policies,
+            "getPolicy",
+            "Get what a namespace's policy requires, optionally for one config",
+        )
+        .param(Param::namespace())
+        .param(Param::text("group", "Group of the config"))
+        .param(Param::text("dataId", "Data ID of the config"))
+        .params(Param::consistency())
+        .response(200, "The policy's current effect")
+    }
+
+    pub(crate) fn check() -> OperationSpec {
+        OperationSpec::new(Tag::Policies, "checkPolicy", "Validate a policy without publishing it")
+            .body::<PolicyDraft>()
+            .response(200, "The result of the validation")
+    }
+
+    pub(crate) fn freeze() -> OperationSpec {
+        OperationSpec::new(Tag::Policies, "addFreeze", "Add a freeze to a namespace's policy")
+            .param(Param::default_namespace())
+            .body::<FreezeRequest>()
+            .response(200, "The freeze was added")
+            .response(
+                409,
+                "The policy is invalid, is being changed, or has no rule that a freeze applies \
+                 to",
+            )
+    }
 }

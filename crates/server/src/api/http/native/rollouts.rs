@@ -1,7 +1,8 @@
-//! `/quorate/v1/rollouts`: creates, shows and controls rollouts. Requests and responses are JSON,
-//! as described in `docs/openapi.json`.
+//! `/quorate/v1/rollouts`: creates, shows and controls rollouts.
 
 mod request;
+#[cfg(test)]
+mod request_schema;
 mod view;
 
 use hyper::StatusCode;
@@ -264,4 +265,128 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
         return render(app);
     }
     app.scan_documents(move |app, _| render(app)).await.map_err(scan_failed)?
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    const NO_REVIEW: &str = "The caller is the author, the caller or the author has no user \
+                             account, or access control is not enforced";
+
+    fn id() -> Param {
+        Param::integer("id", "ID of the rollout").in_path()
+    }
+
+    fn action(operation_id: &'static str, summary: &'static str) -> OperationSpec {
+        OperationSpec::new(Tag::Rollouts, operation_id, summary)
+            .param(id())
+            .optional_body::<request::RolloutActionBody>()
+            .response(200, "The rollout after the action")
+            .response(404, "The rollout does not exist")
+            .response(409, "The rollout's state, a policy or a later change prevents the action")
+    }
+
+    pub(crate) fn create() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Rollouts,
+            "createRollout",
+            "Create a rollout: a change that is approved, scheduled or staged",
+        )
+        .param(Param::default_namespace())
+        .body::<request::CreateRolloutBody>()
+        .response(200, "A dry run, or the existing rollout for a repeated requestId or for attach")
+        .response(201, "The pending rollout")
+        .response(
+            409,
+            "A precondition failed, or a policy or another rollout conflicts with the \
+             request",
+        )
+        .response(413, "The changes exceed the size of one transaction")
+    }
+
+    pub(crate) fn abort() -> OperationSpec {
+        action("abortRollout", "Cancel a pending rollout, or roll back one that has started")
+    }
+
+    pub(crate) fn approve() -> OperationSpec {
+        action("approveRollout", "Approve another user's pending rollout").response(403, NO_REVIEW)
+    }
+
+    pub(crate) fn pause() -> OperationSpec {
+        action("pauseRollout", "Hold a rollout at its current step")
+    }
+
+    pub(crate) fn promote() -> OperationSpec {
+        action("promoteRollout", "Skip the remaining steps and publish to all clients")
+    }
+
+    pub(crate) fn reject() -> OperationSpec {
+        action("rejectRollout", "Reject another user's pending rollout").response(403, NO_REVIEW)
+    }
+
+    pub(crate) fn resume() -> OperationSpec {
+        action("resumeRollout", "Continue a paused rollout, or one in a restored cluster")
+    }
+
+    pub(crate) fn revert() -> OperationSpec {
+        action("revertRollout", "Undo a rollout that completed in the last 72 hours")
+    }
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(Tag::Rollouts, "listRollouts", "List rollouts, newest first")
+            .param(Param::text("namespace", "Namespace ID; all namespaces if omitted"))
+            .param(Param::text("group", "Group of a changed config"))
+            .param(Param::text("dataId", "Data ID of a changed config"))
+            .param(Param::text(
+                "state",
+                "Comma-separated states. open means pending, running and paused.",
+            ))
+            .param(Param::bounded(
+                "limit",
+                (request::DEFAULT_PAGE_SIZE, request::MAX_PAGE_SIZE),
+                "Maximum number of rollouts",
+            ))
+            .param(Param::after())
+            .response(200, "The rollouts whose configs the caller may all see")
+    }
+
+    pub(crate) fn open_changes() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Rollouts,
+            "listOpenChanges",
+            "List the configs that pending, running and paused rollouts change",
+        )
+        .details(
+            "The read is linearizable. Pending rollouts that can no longer start, because a \
+             config has changed, are omitted.",
+        )
+        .param(
+            Param::choice(
+                "consistency",
+                &["linearizable", "local"],
+                "`local` needs no quorum, but may miss a rollout that was just created.",
+            )
+            .default("linearizable"),
+        )
+        .param(Param::text("namespace", "Namespace ID; all namespaces if omitted"))
+        .response(200, "The changes to the configs that the caller may list")
+    }
+
+    pub(crate) fn show() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Rollouts,
+            "getRollout",
+            "Get a rollout with its timeline and gate results",
+        )
+        .param(id())
+        .param(Param::flag("diff", "Include the masked diff of each change"))
+        .param(Param::flag(
+            "reveal",
+            "Do not mask the diffs. Requires read permission, and is audited.",
+        ))
+        .response(200, "The rollout")
+        .response(404, "The rollout does not exist")
+    }
 }

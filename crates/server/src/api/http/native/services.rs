@@ -195,20 +195,26 @@ pub(crate) async fn events(request: NativeRequest) -> NativeResult<Json<ServiceE
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "InstanceChange"))]
 struct InstancesForm {
     #[serde(default)]
     namespace: String,
     group: String,
     service: String,
+    #[cfg_attr(test, schemars(length(min = 1, max = MAX_UPDATED_INSTANCES)))]
     instances: Vec<InstanceRef>,
+    #[cfg_attr(test, schemars(range(min = 0, max = 10_000)))]
     weight: Option<f64>,
     is_enabled: Option<bool>,
+    /// Entries that override the metadata the instances registered. A null value removes the
+    /// override.
     #[serde(default)]
     metadata: BTreeMap<String, Option<String>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct InstanceRef {
     ip: Box<str>,
     port: u16,
@@ -267,14 +273,18 @@ pub(crate) async fn update_instances(
 /// The response of `GET /quorate/v1/services/subscribers`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Subscribers"))]
 pub(crate) struct SubscriberPage {
     total: usize,
     subscribers: Vec<SubscriberRow>,
+    /// Cursor to send as after for the next page, or null on the last page.
     next: Option<String>,
+    /// Number of nodes that did not respond.
     silent_nodes: usize,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct SubscriberRow {
     ip: String,
     port: u16,
@@ -300,4 +310,95 @@ pub(crate) async fn subscribers(request: NativeRequest) -> NativeResult<Json<Sub
     let ListSlice { total, items, next } = ListSlice::select(all, skip, max).map(row);
     let next = next.map(|next| next.to_string());
     request.reply(&SubscriberPage { total, subscribers: items, next, silent_nodes: unreachable })
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(Tag::Services, "listServices", "List services")
+            .param(Param::namespace_filter())
+            .param(Param::matching("name", "the service name or group"))
+            .param(Param::text("address", "Prefix of the ip:port of any instance of the service"))
+            .param(Param::texts(
+                "metadata",
+                "key or key=value, where * in the value matches any characters. All conditions \
+                 must match the metadata of the service or of one instance.",
+            ))
+            .param(Param::text(
+                "status",
+                "Comma-separated statuses to list: down, degraded, ok, empty",
+            ))
+            .param(
+                Param::choice(
+                    "sort",
+                    &["name", "health"],
+                    "Sort key. With health, the order is down, degraded, ok, empty.",
+                )
+                .default("name"),
+            )
+            .params(Param::page())
+            .response(200, "One page of services")
+    }
+
+    pub(crate) fn instances() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Services,
+            "listInstances",
+            "List the instances of a service, unhealthy instances first",
+        )
+        .params(Param::service_key())
+        .param(Param::text("cluster", "Return only the instances of this cluster"))
+        .param(Param::text("address", "Prefix of the instance's ip:port"))
+        .param(Param::texts(
+            "metadata",
+            "key or key=value, where * in the value matches any characters. All conditions \
+             must match the instance's metadata.",
+        ))
+        .params(Param::page())
+        .response(200, "One page of instances")
+        .response(404, "The service does not exist")
+    }
+
+    pub(crate) fn events() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Services,
+            "listServiceEvents",
+            "List the events of a service on all nodes",
+        )
+        .params(Param::service_key())
+        .param(Param::text("since", "An age such as 12h, or an RFC 3339 time"))
+        .param(Param::bounded(
+            "limit",
+            (DEFAULT_LISTED_EVENTS, MAX_LISTED_EVENTS),
+            "Maximum number of events",
+        ))
+        .response(200, "The events, newest first")
+        .response(404, "The service does not exist")
+    }
+
+    pub(crate) fn update_instances() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Services,
+            "updateInstances",
+            "Override the weight, enabled flag or metadata of several instances atomically",
+        )
+        .param(Param::default_namespace())
+        .body::<InstancesForm>()
+        .response(200, "The instances were updated")
+        .response(404, "The service or an instance does not exist")
+    }
+
+    pub(crate) fn subscribers() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Services,
+            "listSubscribers",
+            "List the subscribers of a service on all nodes",
+        )
+        .params(Param::service_key())
+        .params(Param::page())
+        .response(200, "One page of subscribers")
+    }
 }

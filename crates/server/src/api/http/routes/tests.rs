@@ -1,7 +1,5 @@
 //! Tests of the route table's invariants and lookup, and the generator of docs/reference/routes.md.
 
-use std::collections::BTreeSet;
-
 use hyper::Request;
 use hyper::header::CONTENT_TYPE;
 
@@ -111,48 +109,23 @@ fn name_and_paths(generation: ApiFamily) -> (&'static str, &'static [&'static st
     }
 }
 
-#[test]
-fn list_of_routes_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/routes.md");
-    let rendered = render_routes();
-    if std::env::var_os("QUORATE_WRITE_ROUTES").is_some() {
-        std::fs::write(path, &rendered).unwrap();
+/// Compares a committed file with its generated content. `QUORATE_WRITE_ROUTES` writes it first.
+pub(super) fn assert_generated(file: &str, content: &str) {
+    let path = format!("{}/../../{file}", env!("CARGO_MANIFEST_DIR"));
+    let is_current = || std::fs::read_to_string(&path).is_ok_and(|written| written == content);
+    // The server includes docs/openapi.json, so an unnecessary write would make Cargo rebuild it.
+    if std::env::var_os("QUORATE_WRITE_ROUTES").is_some() && !is_current() {
+        std::fs::write(&path, content).unwrap();
     }
-    let is_same = std::fs::read_to_string(path).is_ok_and(|written| written == rendered);
     assert!(
-        is_same,
-        "docs/reference/routes.md is outdated; run QUORATE_WRITE_ROUTES=1 cargo test \
-         -p quorate-server list_of_routes"
+        is_current(),
+        "{file} is outdated; run QUORATE_WRITE_ROUTES=1 cargo test --workspace --lib routes::"
     );
 }
 
 #[test]
-fn openapi_describes_exactly_the_native_routes() {
-    let text = include_str!("../../../../../../docs/openapi.json");
-    let document: serde_json::Value = serde_json::from_str(text).unwrap();
-    let mut described = BTreeSet::new();
-    for (path, item) in document["paths"].as_object().unwrap() {
-        let methods = item.as_object().unwrap().keys();
-        described.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
-    }
-    let native = routes().filter(|spec| spec.path.starts_with("/quorate/"));
-    let served: BTreeSet<_> = native.map(|spec| format!("{} {}", spec.method, spec.path)).collect();
-    let different: Vec<_> = served.symmetric_difference(&described).collect();
-    assert!(different.is_empty(), "docs/openapi.json and the route table differ: {different:#?}");
-}
-
-#[test]
-fn openapi_describes_denial_of_every_protected_route() {
-    let text = include_str!("../../../../../../docs/openapi.json");
-    let document: serde_json::Value = serde_json::from_str(text).unwrap();
-    assert_eq!(document["components"]["securitySchemes"]["bearer"]["scheme"], "bearer");
-    for spec in routes().filter(|spec| spec.path.starts_with("/quorate/")) {
-        let operation = &document["paths"][spec.path][spec.method.to_string().to_lowercase()];
-        let is_open = matches!(spec.required_access, RequiredAccess::Public);
-        assert_eq!(operation["security"].is_array(), is_open, "{}", spec.path);
-        let describes = |status| operation["responses"].get(status).is_some();
-        assert!(is_open || describes("403") || describes("default"), "{}", spec.path);
-    }
+fn list_of_routes_is_current() {
+    assert_generated("docs/reference/routes.md", &render_routes());
 }
 
 #[test]

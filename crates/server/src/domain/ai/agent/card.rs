@@ -55,9 +55,10 @@ impl RegistrationType {
 /// One address of an agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct AgentInterface {
     pub(super) url: String,
-    /// The A2A 0.3 name of `protocol_binding`.
+    /// The A2A 0.3 name of `protocolBinding`.
     pub(super) transport: String,
     pub(super) protocol_binding: String,
     #[serde(skip_serializing_if = "String::is_empty")]

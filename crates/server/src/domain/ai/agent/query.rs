@@ -28,6 +28,7 @@ pub(crate) struct CardQuery<'a> {
 
 /// The live endpoints of a version.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LiveEndpoints {
     version: String,
     endpoints: Vec<AgentInterface>,

@@ -14,6 +14,7 @@ const CONTEXT_CHARS: usize = 200;
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ChangeImpact {
     #[default]
     Compatible,
@@ -35,6 +36,7 @@ impl ChangeImpact {
 /// The part of a tool that changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) enum ToolPart {
     Tool,
     Input,
@@ -76,6 +78,7 @@ impl SchemaEffect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) enum ToolChangeKind {
     ToolDisabled,
     ToolEnabled,
@@ -97,14 +100,17 @@ pub(super) enum ToolChangeKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "McpToolChange"))]
 pub(super) struct ToolChange {
     pub(super) part: ToolPart,
-    /// The property, such as `place.tags[]`, or "" for the tool or the root of its schema.
+    /// The property, such as place.tags[], or empty for the tool or the root of its schema.
     pub(super) path: String,
+    /// Later releases can add kinds.
     pub(super) kind: ToolChangeKind,
-    /// The JSON field that changed, or "".
+    /// The JSON field that changed, or empty.
     pub(super) keyword: String,
     pub(super) impact: ChangeImpact,
+    /// The old value as text, cut to 2,000 characters.
     pub(super) before: Option<String>,
     pub(super) after: Option<String>,
     pub(super) message: String,

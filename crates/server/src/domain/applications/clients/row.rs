@@ -14,17 +14,19 @@ use crate::domain::applications::model::process::ClientProcess;
 /// A client. Its counts include only the items that the viewer may read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientRow {
     pub id: String,
     pub application: String,
     pub name_source: NameSource,
     pub address: String,
-    /// The socket addresses of the connections, if they differ from `address`.
+    /// Socket addresses that differ from address.
     pub source_addresses: BTreeSet<String>,
     pub user: String,
-    /// The short form of `agent`, such as `Java 2.4.3`.
+    /// Short form of agent.
     pub sdk: String,
     pub(crate) agent: String,
+    #[cfg_attr(test, schemars(extend("items" = {"enum": ["grpc", "http"]})))]
     pub protocols: BTreeSet<String>,
     pub nodes: BTreeSet<String>,
     /// Whether the client has a connection, a long poll or an instance with heartbeats.
@@ -34,8 +36,9 @@ pub struct ClientRow {
     pub services: usize,
     /// Number of findings, which can exceed the length of `findings`.
     pub problems: usize,
+    /// The first 3, or 1,000 with the client parameter.
     pub findings: Vec<ClientFinding>,
-    /// The items, worst first. Only the details of a client have them.
+    /// The items, worst first. The first 1,000. Present with the client parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<Vec<ClientItem>>,
     /// Number of items, which can exceed the length of `items`.
@@ -44,27 +47,32 @@ pub struct ClientRow {
     /// The end of its last process, if none is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<ProcessEnd>,
-    /// Number of its processes that lost their connection while registered, in the last hour.
+    /// Number of processes that ended with connectionLost in the last hour.
     pub crashes: usize,
-    /// The running processes, and then the most recent ones.
+    /// Up to 20: the running ones, and then the most recent.
     pub processes: Vec<ProcessRow>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ProcessRow {
+    /// Time of its oldest known connection or request.
     pub started_ms: Option<u64>,
     pub end: Option<ProcessEnd>,
 }
 
-/// The end of a process, or of its access to Quorate.
+/// The end of a process. A client has one if none of its processes runs.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ClientEnd"))]
 pub struct ProcessEnd {
     pub kind: EndKind,
     pub time_ms: u64,
-    /// Distinguishes [`EndKind::Revoked`] in JSON.
+    /// Present if the client's credential was revoked or has expired. The kind is then unknown.
+    // Distinguishes `EndKind::Revoked` in JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String", extend("enum" = ["permission_revoked"])))]
     pub cause: Option<ChangeCause>,
 }
 
@@ -81,6 +89,7 @@ impl ProcessEnd {
 /// The clients with one name.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ApplicationRow {
     pub(super) name: String,
     pub(super) name_source: NameSource,
@@ -89,16 +98,20 @@ pub struct ApplicationRow {
     pub(super) clients: usize,
     pub(super) connected: usize,
     pub(super) with_problems: usize,
-    /// Number of clients that `doctor` reports. It ignores the outage of a called service.
+    /// Number of clients that /quorate/v1/problems reports. Unlike withProblems, it ignores the
+    /// outage of a called service, and anonymous denials of curl and wget. Release 0.5.0 omits it.
     pub(super) with_own_problems: usize,
+    /// Number of processes that ended with connectionLost in the last hour.
     pub(super) crashes: usize,
-    /// The services that the clients register, or registered before they ended.
+    /// The readable services that the clients register, or registered before they ended. Release
+    /// 0.5.0 omits it.
     pub(super) services: BTreeSet<ItemName>,
 }
 
 /// A client's use of an item.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientItem {
     #[serde(flatten)]
     pub item: ItemName,
@@ -106,17 +119,19 @@ pub struct ClientItem {
     pub status: ItemStatus,
     pub suggestion: Option<Box<ItemSuggestion>>,
     pub finding: Option<Box<ClientFinding>>,
-    /// The revision that wrote the content that the client holds.
+    /// Revision that wrote the content that the client holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// The revision that wrote the content that it would receive now.
+    /// Revision that wrote the content that it would receive now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current_revision: Option<u64>,
+    /// Name of the gray release that the client holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gray_release: Option<String>,
-    /// Whether a framework requests the missing item as a matter of routine.
+    /// Whether a framework requests the missing item routinely.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_routine: bool,
+    /// Whether the config or service was deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_deleted: bool,
 }

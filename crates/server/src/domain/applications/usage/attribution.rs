@@ -91,12 +91,13 @@ pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
 /// A reader of a config or a caller of a service, as one viewer may see it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Reader"))]
 pub struct NamedReader {
     /// The client, with the inferred application name if it sent none.
     #[serde(flatten)]
     pub client: ClientIdentity,
     pub protocol: ReadProtocol,
-    /// The port of a subscriber to UDP pushes, or 0.
+    /// The port for UDP pushes, or 0.
     pub(crate) port: u16,
     pub name_source: NameSource,
     /// Whether the client subscribes to the service now.

@@ -10,18 +10,23 @@ const MAX_GAPS: usize = 8;
 /// The period that one node or the cluster has observed, in Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Observation {
+    /// Unix time in milliseconds from which every responding node has records.
     pub observed_since: u64,
-    /// The periods in which a node may have served reads without saving them, oldest first.
+    /// Periods for which a node may have lost records.
     pub gaps: Vec<ObservationGap>,
-    /// Number of nodes that did not respond, or that run a release without usage records.
+    /// Number of nodes that did not respond or keep no usage records.
     pub silent_nodes: usize,
 }
 
 /// A period without records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ObservationGap {
+    /// Unix time in milliseconds.
     pub from: u64,
+    /// Unix time in milliseconds.
     pub to: u64,
 }
 

@@ -56,16 +56,19 @@ pub(crate) fn local_readers(
 /// The use of one config. Times are Unix milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigUse {
     /// Whether Quorate itself reads the config.
     pub is_internal: bool,
     /// Number of current listeners.
     pub listeners: usize,
+    /// Unix time in milliseconds, or null if none is recorded.
     pub last_read: Option<u64>,
+    /// Unix time in milliseconds, or null if none is recorded.
     pub last_listened: Option<u64>,
-    /// The most recent readers, newest first.
+    /// The most recent readers. Newest first.
     pub readers: Vec<NamedReader>,
-    /// Whether there were more readers.
+    /// Whether a limit has left out clients.
     pub is_cut: bool,
 }
 

@@ -17,6 +17,7 @@ use crate::domain::applications::client_identity::ClientIdentity;
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ReadProtocol {
     #[default]
     Http,

@@ -22,13 +22,15 @@ const REQUEST: &str = "backup-request";
 /// A backup that was stored and verified. Times are Unix times in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VerifiedBackup {
     pub(crate) name: String,
     pub url: String,
-    /// The time in the backup's name.
+    /// Unix time in milliseconds.
     pub time: u64,
     pub revision: u64,
     pub size_bytes: u64,
+    /// The encryption key; null if the backup is not encrypted.
     pub(crate) key_id: Option<String>,
     pub state_hash: String,
     pub(crate) duration_ms: u64,
@@ -37,8 +39,9 @@ pub struct VerifiedBackup {
 /// A failed attempt to take a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FailedBackup {
-    /// The Unix time in milliseconds at which the attempt ended.
+    /// Unix time in milliseconds at which the attempt ended.
     pub time: u64,
     /// The HTTP address of the node that made the attempt.
     pub node: String,

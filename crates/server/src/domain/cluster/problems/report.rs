@@ -18,6 +18,7 @@ const MAX_PROBLEMS_PER_CODE: usize = 50;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) enum ProblemSeverity {
     /// The cluster or a node is unavailable, or callers get no usable instance.
     Critical,
@@ -27,8 +28,9 @@ pub(super) enum ProblemSeverity {
 /// A condition that an operator should act on. Its texts are in English.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Problem {
-    /// An identifier that does not change between releases.
+    /// A stable identifier. Later releases can add codes.
     pub(super) code: String,
     pub(super) severity: ProblemSeverity,
     pub(super) summary: String,
@@ -66,9 +68,10 @@ impl Problem {
     }
 }
 
-/// The facts from which the console builds a problem's link and translated text.
+/// The facts of a problem. Later releases can add types.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "lowercase", rename_all_fields = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) enum ProblemSubject {
     /// `nodes` are the members that are unreachable, or else those that raised the alarm.
     Cluster {
@@ -79,9 +82,12 @@ pub(super) enum ProblemSubject {
         group: String,
         name: String,
         instances: usize,
+        /// The healthy and enabled instances of weight 0.
         zero_weight: usize,
+        /// The instances that failed and were not replaced.
         lost: usize,
         subscribers: usize,
+        #[cfg_attr(test, schemars(with = "Option<crate::codec::json_schema::CauseSchema>"))]
         cause: Option<ChangeCause>,
         change: Option<Box<SuspectChange>>,
     },
@@ -96,6 +102,7 @@ pub(super) enum ProblemSubject {
         data_id: String,
         cause: Box<RolloutCause>,
         state: RolloutState,
+        /// The addresses that still fail the probe.
         unrecovered: Vec<String>,
     },
     Backup {
@@ -109,6 +116,7 @@ pub(super) enum ProblemSubject {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) enum ProblemCheck {
     Alarms,
     Services,
@@ -120,6 +128,7 @@ pub(super) enum ProblemCheck {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) enum GapReason {
     NoResponse,
     TimedOut,
@@ -142,6 +151,7 @@ impl GapReason {
 
 /// Checks that may have missed problems for the same reason.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct CheckGap {
     checks: Vec<ProblemCheck>,
     reason: GapReason,
@@ -150,14 +160,17 @@ struct CheckGap {
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Problems"))]
 pub(crate) struct ProblemReport {
+    /// Critical problems first; at most 50 per code.
     pub(super) problems: Vec<Problem>,
     /// The number of problems beyond the limit.
     omitted: usize,
+    /// The checks that may have missed problems.
     incomplete: Vec<CheckGap>,
-    /// The members that did not report their alarms, if the viewer may see addresses.
+    /// The members that did not report their alarms. Empty without r on cluster/members.
     pub(super) unresponsive_nodes: Vec<String>,
-    /// Whether the viewer's permissions may hide problems.
+    /// Whether the caller's permissions may hide problems.
     pub(super) is_filtered: bool,
 }
 

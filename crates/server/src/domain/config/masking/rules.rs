@@ -17,6 +17,7 @@ const MAX_PATTERN_CHARS: usize = 256;
 /// The content of `secrets.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SecretPatterns {
     /// Globs for property paths. Letter case is ignored.
     pub(crate) keys: Vec<String>,

@@ -59,18 +59,20 @@ pub(crate) enum VersionError {
 /// One version of a config, as a caller may see it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VersionView {
     pub(crate) r#type: String,
-    /// The masked view if `is_masked` is set, or else the stored content.
+    /// The masked view if isMasked is true, or else the stored content.
     pub content: String,
     pub(crate) is_masked: bool,
+    /// The reason the whole content is hidden.
     pub hidden: Option<HiddenReason>,
     pub may_reveal: bool,
-    /// `None` without read permission.
+    /// Null without read permission.
     pub(crate) md5: Option<String>,
     pub(crate) has_encrypted_data_key: bool,
     pub(crate) revision: u64,
-    /// The time of the write, in Unix milliseconds.
+    /// Unix milliseconds.
     pub(crate) time: u64,
     pub(crate) user: String,
     pub(crate) address: String,

@@ -30,6 +30,7 @@ const MCP_DOCUMENTS: [RegistryDocument; 3] =
 /// The reason a view hides all of the content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum HiddenReason {
     /// The data ID starts with `cipher-`.
     Cipher,

@@ -14,16 +14,21 @@ pub(super) const MAX_KEY_PATTERNS: usize = 100;
 /// or a parent key, selects secrets and removals only if the flags allow them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeySelection {
-    /// Names and patterns. `None` selects the added keys.
+    /// Names, parent keys and patterns with *. A name also selects a secret or a removal. Default:
+    /// the added keys.
     pub keys: Option<Vec<String>>,
     pub exclude: Vec<String>,
+    /// Select secrets like other keys.
     pub include_secrets: bool,
+    /// Also select removals.
     pub prune: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum KeyChangeKind {
     Added,
     Changed,
@@ -33,6 +38,7 @@ pub enum KeyChangeKind {
 /// An effect of a change that its values do not show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum KeyRisk {
     /// The added key may take precedence over a value in another profile or spelling.
     Overrides,
@@ -43,14 +49,19 @@ pub enum KeyRisk {
 /// One difference between the source and the target.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KeyChange {
     pub key: String,
     pub kind: KeyChangeKind,
-    /// The values for display: masked, and shortened if they are long.
+    /// Value for display: masked, and shortened if it is long.
     pub source: Option<String>,
+    /// Value for display.
     pub target: Option<String>,
     pub is_secret: bool,
     pub is_selected: bool,
+    /// `overrides`: the added key may override a value in another profile or spelling. `unmasked`:
+    /// the target's masked view would show this secret in the result, or in a whole copy if there
+    /// is no result.
     pub risks: Vec<KeyRisk>,
 }
 
@@ -60,6 +71,7 @@ pub struct KeyChange {
     "not a well-formed {format} mapping of keys to values{}",
     .line.map(|it| format!(": syntax error at line {it}")).unwrap_or_default()
 )]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MalformedMapping {
     format: String,
     line: Option<usize>,
@@ -75,6 +87,7 @@ impl MalformedMapping {
 /// The reason a promotion has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "code", content = "subject", rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum PromotionObstacle {
     #[error(
         "only yaml, properties, json or toml content has keys, and both sides need the same type"
@@ -114,6 +127,7 @@ pub enum PromotionObstacle {
     "key {key:?} refers to ${{{placeholder}}}, which the target will not have; the application fails \
      unless it gets that key from elsewhere"
 )]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnresolvedPlaceholder {
     pub(super) key: String,
     pub(super) placeholder: String,
@@ -122,19 +136,23 @@ pub struct UnresolvedPlaceholder {
 /// The changes between two configs, and the result of promoting the selected ones.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PromotionPlan {
     pub changes: Vec<KeyChange>,
+    /// The reason that there is no result.
     pub obstacle: Option<PromotionObstacle>,
+    /// Up to 100 placeholders whose key the result lacks. Omitted if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) unresolved: Vec<UnresolvedPlaceholder>,
-    /// The messages about `unresolved`, and about a default selection.
+    /// Messages about those placeholders, and about a selection without `keys`. Omitted if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The target before and after.
     pub diff: Option<ContentDiff>,
-    /// The content to publish, with its secrets. `None` if nothing is selected.
+    /// The content to publish, with its secrets. Null without withContent, or if nothing is
+    /// selected.
     pub content: Option<String>,
     pub source_md5: String,
-    /// `None` if the target does not exist.
+    /// Null if the target does not exist.
     pub target_md5: Option<String>,
 }

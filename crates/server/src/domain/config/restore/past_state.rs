@@ -60,6 +60,7 @@ pub enum InvalidTarget {
 /// The reason a config's version at the target is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum UnknownReason {
     /// Entries that the config may have had after the target were trimmed.
     Trimmed,

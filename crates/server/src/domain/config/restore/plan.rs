@@ -57,6 +57,7 @@ pub fn invalid_version(
 /// The kind of write that restores a config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum RestoreOperation {
     Create,
     Update,
@@ -66,15 +67,16 @@ pub enum RestoreOperation {
 /// One write of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RestoreChange {
     pub operation: RestoreOperation,
-    /// The config's current revision, or 0 if it does not exist.
+    /// Current revision of the config, or 0 if it does not exist.
     pub expected_revision: u64,
-    /// The history entry that stores the version to write.
+    /// History entry that stores the version to write.
     pub history_id: Option<u64>,
-    /// The size of that version, by which clients form batches.
+    /// Size that the change counts toward the limit of a batch.
     pub bytes: usize,
-    /// The fields that an update changes.
+    /// Fields that an update changes.
     pub fields: Vec<String>,
 }
 

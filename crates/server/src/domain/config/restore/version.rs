@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 /// A version of a config, without its author and revisions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("required" = ["content", "type"])))]
 pub struct RestoredVersion {
     pub content: String,
     pub r#type: String,

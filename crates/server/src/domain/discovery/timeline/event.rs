@@ -12,6 +12,7 @@ use crate::domain::safe_changes::events::event::EventKey;
 /// The type of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ServiceEventKind {
     /// A client received a config change shortly before its instance failed.
     ConfigReceived,
@@ -21,12 +22,14 @@ pub enum ServiceEventKind {
     /// Changes exceeded the rate limit and were not recorded.
     Dropped,
     #[serde(untagged)]
+    #[cfg_attr(test, schemars(schema_with = "crate::codec::json_schema::change_effect"))]
     Instance(ChangeEffect),
 }
 
 /// One row of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServiceEvent {
     pub time_ms: u64,
     #[serde(rename = "type")]
@@ -38,10 +41,11 @@ pub struct ServiceEvent {
     pub port: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<String>,
-    /// The ID of the client that registered an ephemeral instance.
+    /// ID of the client that registered the instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<crate::codec::json_schema::CauseSchema>"))]
     pub cause: Option<ChangeCause>,
     /// The operator who made the change.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,26 +53,27 @@ pub struct ServiceEvent {
     /// The received change, if starts fail on it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<Box<SuspectChange>>,
-    /// The reason that a health check failed.
+    /// Why the health check failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check: Option<UnhealthyCause>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<EventKey>,
-    /// The revision of the received config, or `None` if the config was deleted.
+    /// Revision of the received config. Absent for a deletion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscribers: Option<usize>,
-    /// The number of dropped changes.
+    /// Changes that were dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// Whether another process at the address may have received the config instead.
+    /// Another process at the address may have received the configuration instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ambiguous: bool,
-    /// Whether the cause is [`ChangeCause::Replaced`], which `cause` loses when it is encoded.
+    /// The client registered another instance of the service in place of this one.
+    // Whether the cause is `ChangeCause::Replaced`, which `cause` loses when it is encoded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_replaced: bool,
-    /// Whether a paused or isolated node recorded the event, so that the client may only have moved.
+    /// A paused or isolated node recorded the event, and no other node contradicts it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unconfirmed: bool,
 }

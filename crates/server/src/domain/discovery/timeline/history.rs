@@ -20,10 +20,11 @@ const MIN_EVENTS_PER_SERVICE: usize = 30;
 /// The latest Unix times in milliseconds at which events may be missing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TimelineGaps {
-    /// The newest event that the size limit removed.
+    /// Time up to which the size limit may have removed events.
     pub trimmed_ms: Option<u64>,
-    /// The last loss of events of unknown services, to the rate limit or a corrupt file.
+    /// Time up to which overload or a damaged file may have lost events.
     pub dropped_ms: Option<u64>,
 }
 

@@ -32,10 +32,12 @@ pub(crate) const SERVICE_EVENTS: PeerMethod<ServiceKey, NodeEvents> = PeerMethod
 /// The newest events of a service.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServiceEvents"))]
 pub struct ServiceEventList {
-    /// The number of events in the requested period.
+    /// Events in the period.
     pub total: usize,
     pub events: Vec<ServiceEvent>,
+    /// Nodes that did not respond.
     pub silent_nodes: usize,
     #[serde(flatten)]
     pub gaps: TimelineGaps,

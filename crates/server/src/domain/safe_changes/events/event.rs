@@ -18,29 +18,39 @@ pub(crate) const SERVICE_RECOVERED: &str = "service.recovered";
 /// The event of one revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FeedEvent {
+    /// CLUSTER:REVISION, with the suffix :gap for a gap.
     pub id: String,
+    /// config.changed, rollout.STATE, rollout.step, rollout.approved, rollout.reverted,
+    /// policy.emergency, policy.frozen, policy.unfrozen, service.down, service.recovered, gap or
+    /// webhook.test.
     #[serde(rename = "type")]
     pub kind: String,
     pub(crate) revision: u64,
     /// The time in RFC 3339 format.
+    #[cfg_attr(test, schemars(extend("format" = "date-time")))]
     pub time: String,
-    /// The user who caused the event, or `None` if there is none or it is unknown.
+    /// The user who caused the event.
     pub actor: Option<String>,
+    /// The namespace of a rollout or policy event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
+    /// The rollout's ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<u32>,
+    /// Omitted unless the consumer may read all configs of the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The outage of a service.down or service.recovered event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<EventService>,
-    /// The configs that a rollout or policy event is about, whether or not they changed.
+    /// The configs that a rollout or policy event is about.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub configs: Vec<EventKey>,
-    /// Whether a `gap` event reports an expired cursor, after which any change may be missing.
+    /// True for a gap after which any change may be missing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) expired: bool,
     /// The writes of this revision.
@@ -50,12 +60,14 @@ pub struct FeedEvent {
 /// The service and the outage of a `service.down` or `service.recovered` event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventService {
     pub(crate) namespace: String,
     pub(crate) group: String,
     pub(crate) name: String,
     pub(crate) down_since_ms: u64,
     pub(crate) recovered_ms: Option<u64>,
+    #[cfg_attr(test, schemars(with = "Option<crate::codec::json_schema::CauseSchema>"))]
     pub(crate) cause: Option<ChangeCause>,
     pub(crate) subscribers: usize,
 }
@@ -74,6 +86,7 @@ impl EventService {
 /// The key of a config in an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventKey {
     pub namespace: String,
     pub group: String,
@@ -90,12 +103,14 @@ impl From<&GroupKey> for EventKey {
 /// One write of a config or of a gray release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventChange {
     #[serde(flatten)]
     pub key: EventKey,
     /// `create`, `update` or `delete`.
+    #[cfg_attr(test, schemars(extend("enum" = ["create", "update", "delete"])))]
     pub operation: String,
-    /// The name of the gray release that was written instead of the formal content.
+    /// The name of the gray release that was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gray: Option<String>,
 }

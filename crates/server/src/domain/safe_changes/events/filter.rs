@@ -56,11 +56,15 @@ pub(crate) enum FilterError {
 /// Patterns for the type and the keys of events. `*` matches any characters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FeedFilter {
-    /// An empty list matches every type.
+    /// Patterns for event types, such as rollout.*. An empty list matches all.
     pub types: Vec<String>,
+    /// Pattern for the namespace, in which * matches any characters.
     pub namespace: String,
+    /// Pattern for the group, in which * matches any characters.
     pub group: String,
+    /// Pattern for the data ID, in which * matches any characters.
     pub data_id: String,
 }
 

@@ -20,6 +20,7 @@ const MAX_SECRET_BYTES: usize = 256;
 /// Webhooks. The others are chat messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum WebhookFormat {
     #[default]
     Standard,

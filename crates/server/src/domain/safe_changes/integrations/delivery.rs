@@ -48,8 +48,10 @@ pub(super) const RAFT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The result of `POST /quorate/v1/webhooks/{name}/test`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TestDelivery {
     pub is_delivered: bool,
+    /// The reason the delivery failed.
     pub error: Option<String>,
     pub(crate) cause: Option<DeliveryCause>,
 }

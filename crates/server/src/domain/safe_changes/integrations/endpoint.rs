@@ -55,18 +55,30 @@ fn header_context(context: &str, header: &str) -> String {
 /// The body of `PUT /quorate/v1/endpoints/{name}`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "EndpointDefinition"))]
 pub struct EndpointRequest {
-    /// A complete URL, or the endpoint's masked URL to keep the stored one.
+    /// http:// or https:// URL without credentials. The endpoint's masked URL keeps the stored one.
+    /// Any other URL with *** is rejected.
+    #[cfg_attr(test, schemars(length(max = 2048)))]
     pub url: String,
+    /// Pattern for the namespaces that may use the endpoint.
     pub namespaces: String,
+    /// Value of the Authorization header. It is stored encrypted and never returned.
+    #[cfg_attr(test, schemars(length(max = 8192)))]
     pub authorization: Option<String>,
-    /// Whether to keep the stored `Authorization` header instead of replacing or removing it.
+    /// Keep the stored header. The URL must be unchanged.
     #[serde(default)]
     pub keep_authorization: bool,
-    /// The extra headers. Unused fields are omitted, because older servers reject them.
+    /// Extra request headers, such as X-Scope-OrgID. The values are stored encrypted and never
+    /// returned. Requires feature level 10.
+    // Unused fields are omitted, because older servers reject them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, schemars(extend("additionalProperties" = {
+        "type": "string", "maxLength": 2048,
+    })))]
+    #[cfg_attr(test, schemars(extend("maxProperties" = 16)))]
     pub headers: BTreeMap<String, String>,
-    /// Whether to keep the stored extra headers instead of replacing or removing them.
+    /// Keep the stored extra headers. The URL must be unchanged.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_headers: bool,
 }
@@ -74,15 +86,16 @@ pub struct EndpointRequest {
 /// An endpoint without its secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Endpoint"))]
 pub struct EndpointSummary {
     pub name: String,
-    /// The URL with its tokens masked.
+    /// The URL, with *** in place of query values and the secret path segments of Slack and Feishu.
     pub url: String,
     pub namespaces: String,
     pub has_authorization: bool,
-    /// The lowercase names of the extra headers.
+    /// Lowercase names of the extra headers.
     pub header_names: Vec<String>,
-    /// Whether a header was encrypted with a cluster secret that this node does not have.
+    /// Whether the secret was encrypted with a cluster secret that this node does not have.
     pub is_secret_unreadable: bool,
 }
 

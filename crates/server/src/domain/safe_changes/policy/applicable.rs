@@ -15,9 +15,13 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The rules that can match a caller's configs, in order, and the freezes to which they are subject.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ApplicablePolicy {
+    /// The rules that can match a config on which the caller has a permission, in order.
     rules: Vec<PolicyRule>,
-    /// The freezes as written, which preserves their time zones.
+    /// The policy's freezes, if one of these rules is subject to them.
+    // The freezes as written, which preserves their time zones.
+    #[cfg_attr(test, schemars(with = "Vec<serde_json::Map<String, Value>>"))]
     freezes: Vec<Value>,
 }
 

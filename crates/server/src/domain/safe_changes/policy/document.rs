@@ -22,6 +22,7 @@ pub(crate) struct PolicyDocument {
 /// The protection of the configs that match two patterns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct PolicyRule {
     pub(crate) group: String,
     pub(crate) data_id: String,

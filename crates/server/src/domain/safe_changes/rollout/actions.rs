@@ -36,6 +36,7 @@ const MAX_APPROVALS: usize = 100;
 /// An action on an existing rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RolloutActionKind"))]
 pub enum RolloutAction {
     Approve,
     Reject,

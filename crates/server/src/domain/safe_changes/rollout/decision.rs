@@ -42,6 +42,7 @@ pub struct StartConditions {
 /// The reason a pending rollout has not started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum WaitReason {
     Restored,
     Approvals,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The state of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum RolloutState {
     /// Waiting for approvals, its scheduled time or the end of a freeze.
     #[default]

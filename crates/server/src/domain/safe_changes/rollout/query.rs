@@ -107,6 +107,7 @@ pub(crate) struct ChangeVersions {
 
 /// A metadata field that a change sets to another value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MetadataChange {
     pub field: String,
     pub before: String,

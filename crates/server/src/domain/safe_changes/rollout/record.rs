@@ -93,18 +93,20 @@ pub(crate) enum RolloutWaiver {
 /// One change of a rollout, without its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlannedChange {
     pub group: String,
     pub data_id: String,
     pub operation: PlannedOperation,
     /// The content type.
     pub(crate) r#type: String,
-    /// The config's revision when the rollout was created, or `None` if it did not exist.
+    /// The config's revision when the rollout was created, or null if it did not exist.
     pub(crate) base_revision: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum PlannedOperation {
     Create,
     Update,
@@ -118,14 +120,17 @@ pub(crate) struct Approval {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UserAndTime {
     pub user: String,
+    /// Time, in Unix milliseconds.
     pub time: u64,
 }
 
 /// The machine-readable reason a rollout is paused or has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) enum CauseCode {
     User,
     ManualStep,
@@ -146,12 +151,13 @@ pub(crate) enum CauseCode {
 
 /// The reason a rollout is paused or has ended.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutCause {
     pub(crate) code: CauseCode,
     pub message: String,
     /// The gate that failed or could not decide.
     pub gate: Option<GateResult>,
-    /// The clients that received a change which was rolled back.
+    /// Up to 100 clients that received a change which was rolled back.
     #[serde(default, rename = "restartAddresses", skip_serializing_if = "Vec::is_empty")]
     pub(crate) restart_addresses: Vec<String>,
 }
@@ -164,10 +170,12 @@ impl RolloutCause {
 
 /// One event in the life of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TimelineEntry {
+    /// Time, in Unix milliseconds.
     pub time: u64,
-    /// The new state, or `approved`, `step`, `reselected`, `measurement`, `resumed`, `reverted`,
-    /// `stalled`, `unrecovered` or `recovered`.
+    /// The new state, or approved, step, reselected, measurement, resumed, reverted, stalled,
+    /// unrecovered or recovered.
     pub event: String,
     /// Empty for an action of the controller.
     pub user: String,

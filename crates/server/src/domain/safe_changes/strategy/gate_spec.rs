@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Maximum number of gates in a strategy.
-const MAX_GATES: usize = 5;
+pub(crate) const MAX_GATES: usize = 5;
 /// Maximum length of a Prometheus query before its placeholders are expanded.
 const MAX_QUERY_BYTES: usize = 4096;
 /// Maximum number of placeholders in a query. Each can expand to 1,000 addresses.
@@ -25,9 +25,16 @@ pub(crate) const CONTROL: &str = "${control}";
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase", rename_all_fields = "camelCase")]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RolloutGate"))]
+#[cfg_attr(test, schemars(transform = crate::codec::json_schema::merge_variants))]
+#[cfg_attr(test, schemars(transform = add_enabled_field))]
 pub(crate) enum GateSpec {
     /// Fails if the cohort loses clients. A limit of 100 turns the gate off.
-    Clients { max_loss_percent: u8 },
+    Clients {
+        /// The default is 10.
+        #[cfg_attr(test, schemars(range(max = 100)))]
+        max_loss_percent: u8,
+    },
     /// Fails if a series of an instant query is out of range. The bounds are inclusive.
     Prometheus {
         endpoint: String,
@@ -40,17 +47,25 @@ pub(crate) enum GateSpec {
     /// Fails if a GET request does not return a 2xx status.
     Http {
         endpoint: String,
-        /// Appended to the endpoint's URL. May be empty.
+        /// The path to request. An `http` gate appends it to the endpoint's URL, and may omit it.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         path: String,
     },
     /// Fails if GET requests to the updated instances do not return a 2xx status.
     Probe {
         path: String,
-        /// Replaces the port that each instance has registered.
+        /// The port that a probe gate uses instead of the registered one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, schemars(range(min = 1, max = 65_535)))]
         port: Option<u16>,
     },
+}
+
+/// Adds the field that [`parse_gates`] accepts as another way to write a limit of 100.
+#[cfg(test)]
+fn add_enabled_field(schema: &mut schemars::Schema) {
+    schema.ensure_object()["properties"]["enabled"] =
+        serde_json::json!({"description": "False turns the clients gate off.", "type": "boolean"});
 }
 
 impl GateSpec {

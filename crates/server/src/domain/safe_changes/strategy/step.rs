@@ -7,20 +7,23 @@ use serde::{Deserialize, Serialize};
 /// The clients that a step adds to the cohort.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum StepSelector {
     /// The clients at these IP addresses.
     Addresses(Vec<String>),
     /// The gRPC clients whose connection labels match.
-    Labels(LabelExpression),
+    Labels(#[cfg_attr(test, schemars(with = "String", length(max = 1024)))] LabelExpression),
     /// This many clients of each application.
-    Count(u32),
+    Count(#[cfg_attr(test, schemars(range(min = 1)))] u32),
     /// This percentage of each application's clients, rounded up.
-    Percent(u8),
+    Percent(#[cfg_attr(test, schemars(range(min = 1, max = 100)))] u8),
 }
 
-/// One step of a staged rollout.
+/// One step of a staged rollout. It has one of `addresses`, `labels`, `count` and `percent`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(transform = crate::codec::json_schema::merge_variants))]
 pub struct RolloutStep {
     #[serde(flatten)]
     pub selector: StepSelector,
@@ -33,6 +36,7 @@ pub struct RolloutStep {
 /// The action to take when gates cannot decide for too long.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum OnUnknown {
     #[default]
     Pause,

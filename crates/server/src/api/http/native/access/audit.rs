@@ -74,3 +74,42 @@ fn parse_query(query: &str, path: &str) -> NativeResult<AuditQuery> {
         .then(|| AuditPaging { limit: limit.unwrap_or(audit::MAX_RECORDS), after });
     Ok(AuditQuery { filter, paging })
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(Tag::Audit, "listAuditRecords", "Query the audit log of all nodes")
+            .param(Param::text("since", "Maximum age of a record").default("24h"))
+            .param(Param::integer("until", "Latest time of a record, as Unix time in milliseconds"))
+            .param(Param::text("user", "Exact user name"))
+            .param(Param::matching("action", "the action"))
+            .param(Param::matching("resource", "the resource"))
+            .param(Param::choice(
+                "outcome",
+                &["done", "refused", "observed", "failed", "unfinished"],
+                "Outcome of the action",
+            ))
+            .param(Param::flag(
+                "refused",
+                "If true, list only requests that were or would be denied",
+            ))
+            .param(
+                Param::integer("limit", "Maximum number of records to return")
+                    .with("minimum", 1)
+                    .with("maximum", audit::MAX_RECORDS),
+            )
+            .param(Param::after())
+            .response(
+                200,
+                "One page of records. A short page is not necessarily the last; check next.",
+            )
+    }
+
+    pub(crate) fn check() -> OperationSpec {
+        OperationSpec::new(Tag::Audit, "checkAuditLog", "Verify the hash chains of the audit log")
+            .response(200, "The result, also if a chain is broken")
+    }
+}

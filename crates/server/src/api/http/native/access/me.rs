@@ -117,6 +117,7 @@ fn key_permissions(
 /// The response of `GET /quorate/v1/counts`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Counts"))]
 pub(crate) struct CountsReport {
     configs: usize,
     services: usize,
@@ -149,4 +150,31 @@ pub(crate) async fn counts(request: NativeRequest) -> NativeResult<Json<CountsRe
         reachable_nodes: may_read.then_some(reachable),
         namespaces,
     })
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn show() -> OperationSpec {
+        OperationSpec::new(Tag::Access, "getMe", "Get the caller's identity and permissions")
+            .param(Param::text(
+                "namespace",
+                "Namespace of the config or service whose permissions to return in key",
+            ))
+            .param(Param::text("group", "Group of that config or service"))
+            .param(Param::text("dataId", "Data ID of that config"))
+            .param(Param::text("service", "Name of that service. Use it instead of dataId."))
+            .param(Param::text("ai", "Name of an MCP server or agent. Use it instead of dataId."))
+            .response(200, "The caller's identity and current permissions")
+    }
+
+    pub(crate) fn counts() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "getCounts",
+            "Count the configs, services and instances that the caller can read",
+        )
+        .response(200, "The counts as seen by this node")
+    }
 }

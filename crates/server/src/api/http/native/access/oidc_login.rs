@@ -26,11 +26,14 @@ use crate::domain::access::oidc_refresh;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct BeginLoginRequest {
+    /// Name of the provider.
     issuer: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct LoginIssuers {
     issuers: Vec<String>,
 }
@@ -160,5 +163,60 @@ fn login_error(reason: OidcLoginError, path: &str) -> EarlyResponse {
         OidcLoginError::Denied(text) => Box::new(
             error_page(StatusCode::FORBIDDEN, &text, path).with_code(ApiErrorCode::OidcDenied),
         ),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::nacos::login::LoginBody;
+    use crate::api::http::native::access::session::SessionBody;
+    use crate::api::http::native::openapi::prelude::*;
+
+    #[derive(schemars::JsonSchema)]
+    #[schemars(untagged, inline)]
+    #[expect(dead_code, reason = "only the schema is used")]
+    enum CompletedLogin {
+        Session(SessionBody),
+        Token(LoginBody<'static>),
+    }
+
+    fn origin() -> Param {
+        let text = "Origin of the console's page, which determines the redirect URI";
+        Param::text("Origin", text).in_header().required()
+    }
+
+    pub(crate) fn issuers() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Login,
+            "listLoginIssuers",
+            "List the OIDC providers that users can log in with",
+        )
+        .response(200, "The names of the providers")
+    }
+
+    pub(crate) fn begin() -> OperationSpec {
+        OperationSpec::new(Tag::Login, "beginLogin", "Start an OIDC login")
+            .param(origin())
+            .param(Param::console_header())
+            .body::<BeginLoginRequest>()
+            .response(200, "The authorization request")
+            .response(403, "The login is denied, or the request comes from another site")
+            .response(502, "The provider failed")
+    }
+
+    pub(crate) fn end() -> OperationSpec {
+        OperationSpec::new(Tag::Login, "endLogin", "Complete an OIDC login")
+            .param(origin())
+            .param(Param::console_header())
+            .body::<AuthorizationResponse>()
+            .raw(
+                200,
+                BodySpec::json::<CompletedLogin>(),
+                "With Quorate-Console, the session that Set-Cookie carries. Otherwise, a token.",
+            )
+            .response(403, "The login is denied, or the request comes from another site")
+            .response(502, "The provider failed")
+            .header("Set-Cookie")
     }
 }

@@ -20,16 +20,18 @@ use crate::domain::access::logout;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct PasswordLogin {
     username: String,
     password: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Session"))]
 pub(crate) struct SessionBody {
-    /// The logged-in user, or `None` if the request has no valid session.
+    /// The logged-in user. Null without a valid session.
     user: Option<String>,
-    /// A hash that identifies the cluster. It lets the console detect that two URL paths lead to
+    /// An opaque identifier of the cluster. It lets the console detect that two URL paths lead to
     /// the same cluster.
     cluster: String,
 }
@@ -142,4 +144,43 @@ pub(crate) async fn log_out(request: NativeRequest) -> NativeResult<Json<Session
     }
     cookie.remove(response.headers_mut());
     Ok(response)
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn show() -> OperationSpec {
+        OperationSpec::new(Tag::Login, "getSession", "Get the user of the console's session cookie")
+            .param(Param::console_header().required())
+            .response(200, "The session")
+            .response(403, "The request comes from another site")
+    }
+
+    pub(crate) fn log_in() -> OperationSpec {
+        OperationSpec::new(Tag::Login, "logIn", "Log in to the console")
+            .details(
+                "Requires an Origin header. Clients other than the console log in at \
+                 /v3/auth/user/login.",
+            )
+            .param(Param::console_header().required())
+            .body::<PasswordLogin>()
+            .response(200, "The new session. Set-Cookie carries it.")
+            .response(403, "The request comes from another site")
+            .raw(403, BodySpec::TEXT, "The user name or the password is wrong")
+            .header("Set-Cookie")
+    }
+
+    pub(crate) fn log_out() -> OperationSpec {
+        OperationSpec::new(Tag::Login, "logOut", "End the console's session on all nodes")
+            .details(
+                "Does nothing if the cookie belongs to another user than the header names. A 503 \
+                 still deletes the cookie, but a copy of it may stay valid.",
+            )
+            .param(Param::console_header().required())
+            .response(200, "The session has ended")
+            .response(403, "The request comes from another site")
+            .header("Set-Cookie")
+    }
 }

@@ -41,3 +41,27 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<LiveEndpoi
     set_revision(response.headers_mut(), revision);
     Ok(response)
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Ai,
+            "listAgentEndpoints",
+            "List the live endpoints of a version of an A2A agent",
+        )
+        .param(Param::namespace())
+        .param(Param::text("name", "Name of the agent").required())
+        .param(Param::text("version", "Version. Defaults to the latest."))
+        .params(Param::consistency())
+        .response(
+            200,
+            "The endpoints that are enabled, healthy and have a weight above 0, sorted by \
+             URL",
+        )
+        .response(404, "The agent or the version does not exist")
+        .header("Quorate-Revision")
+    }
+}

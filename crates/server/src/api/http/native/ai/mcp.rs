@@ -1,5 +1,4 @@
-//! Quorate's own routes for MCP servers: tool diffs and small updates. They are described in
-//! `docs/openapi.json`.
+//! Quorate's own routes for MCP servers: tool diffs and small updates.
 
 use std::fmt::Display;
 
@@ -32,7 +31,9 @@ use crate::domain::config::{await_consistency, read_note};
 /// Maximum size of an update, which has only names and a note.
 const MAX_UPDATE_BYTES: usize = 16 << 10;
 
+/// The differences between the tools of two versions.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "McpDiff"))]
 pub(crate) struct VersionDiff {
     namespace: String,
     name: String,
@@ -169,4 +170,42 @@ pub(crate) async fn update(request: NativeRequest) -> NativeResult<Json<McpUpdat
         update::update(&app.ai, write, version.as_deref(), update).await.map_err(ai_failed)?;
     let namespace = allowed.namespace().as_str().to_owned();
     Ok(ok(&McpUpdateResult { namespace, name, version, rollout }))
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn diff() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Ai,
+            "diffMcpVersions",
+            "Compare the tools of two versions of an MCP server",
+        )
+        .param(Param::namespace())
+        .param(Param::text("name", "Name of the MCP server").required())
+        .param(Param::text(
+            "from",
+            "Old version, by default the latest. Give at least one of from and to.",
+        ))
+        .param(Param::text("to", "New version, by default the latest"))
+        .params(Param::consistency())
+        .response(200, "The tools that differ, sorted by name")
+        .response(404, "The MCP server or a version does not exist")
+    }
+
+    pub(crate) fn update() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Ai,
+            "updateMcpVersion",
+            "Promote, enable or disable a version of an MCP server, or enable or disable a tool",
+        )
+        .param(Param::default_namespace())
+        .body::<McpUpdateRequest>()
+        .response(200, "The version that was changed")
+        .response(404, "The MCP server, the version or the tool does not exist")
+        .response(409, "A policy or a running rollout blocks the change")
+        .response(413, "The request body exceeds 16 KiB")
+    }
 }

@@ -11,11 +11,11 @@ use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::params;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::check_fields;
-use crate::domain::config::listeners::Wait;
 use crate::domain::operation::error::OperationError;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) enum ChangePart {
     Publish(Box<PublishPart>),
     Remove(RemovePart),
@@ -23,45 +23,82 @@ pub(crate) enum ChangePart {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Publish"))]
 pub(crate) struct PublishPart {
+    /// Namespace ID. Blank means public.
     #[serde(default)]
     namespace: String,
+    #[cfg_attr(test, schemars(length(max = 128)))]
     group: String,
+    #[cfg_attr(test, schemars(length(max = 256)))]
     data_id: String,
+    /// Config content: at most 10485760 UTF-16 code units, and not only whitespace.
+    #[cfg_attr(test, schemars(length(min = 1), pattern("\\S")))]
     content: String,
+    /// Config type. If omitted, an existing config keeps its type and a new config gets text.
     #[serde(default)]
+    #[cfg_attr(test, schemars(extend("enum" = [
+        "text", "properties", "xml", "json", "html", "yaml", "toml", "unset",
+    ])))]
     r#type: String,
+    /// Application name. If omitted, the current value is kept.
+    #[cfg_attr(test, schemars(length(max = 128)))]
     app: Option<String>,
+    /// Up to 5 comma-separated tags. If omitted, the current tags are kept.
     tags: Option<String>,
+    /// If omitted, the field is cleared.
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 128)))]
     description: String,
+    /// If omitted, the field is cleared.
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 32)))]
     r#use: String,
+    /// If omitted, the field is cleared.
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 32)))]
     effect: String,
+    /// If omitted, the field is cleared.
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 32_768)))]
     schema: String,
+    /// If omitted, the field is cleared.
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 1024)))]
     encrypted_data_key: String,
+    /// Compare-and-swap: the config must exist and its current content must have this MD5.
+    #[cfg_attr(test, schemars(pattern("^[0-9a-f]{32}$")))]
     expected_md5: Option<String>,
+    /// Precondition: the config must not exist (new), must exist (old), or either (any).
     #[serde(default)]
+    #[cfg_attr(test, schemars(extend("default" = "any")))]
     only: Existence,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Remove"))]
 pub(crate) struct RemovePart {
+    /// Namespace ID. Blank means public.
     #[serde(default)]
     namespace: String,
+    #[cfg_attr(test, schemars(length(max = 128)))]
     group: String,
+    #[cfg_attr(test, schemars(length(max = 256)))]
     data_id: String,
+    #[cfg_attr(test, schemars(pattern("^[0-9a-f]{32}$")))]
     expected_md5: Option<String>,
+    /// Precondition: with old, the config must exist. new is not valid for a remove.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "String"))]
+    #[cfg_attr(test, schemars(extend("enum" = ["any", "old"])))]
+    #[cfg_attr(test, schemars(extend("default" = "any")))]
     only: Existence,
 }
 
 #[derive(Deserialize, Default, Clone, Copy)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 enum Existence {
     #[default]
     Any,

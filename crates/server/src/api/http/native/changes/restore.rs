@@ -271,3 +271,36 @@ fn write_error(
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn plan() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Changes,
+            "planRestore",
+            "Plan a point-in-time restore of the configs that the caller may read",
+        )
+        .body::<RestorePlanRequest>()
+        .response(200, "The plan. Nothing was written.")
+    }
+
+    pub(crate) fn apply() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Changes,
+            "applyRestore",
+            "Apply one batch of a restore plan atomically",
+        )
+        .param(Param::default_namespace())
+        .body::<RestoreRequest>()
+        .response(200, "The changes were applied, or a rollout was created for them")
+        .response(
+            409,
+            "A config has changed since the plan, its version is unknown, or a policy or a \
+             running rollout blocks the change",
+        )
+        .response(413, "The changes exceed the size of one transaction")
+    }
+}

@@ -15,22 +15,39 @@ use crate::domain::config::atomic_changes::{self, ChangeOptions, RollbackTarget}
 use crate::domain::config::{check_author, read_note, redelivery};
 use crate::domain::operation::error::OperationError;
 
+/// Specify exactly one of revision, history and redeliver. Gray releases are not rolled back.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Rollback"))]
 struct RollbackRequest {
+    /// Revision to undo, as returned by a change or shown in the history.
+    #[cfg_attr(test, schemars(range(min = 1)))]
     revision: Option<u64>,
+    /// ID of the history entry (nid) to undo.
+    #[cfg_attr(test, schemars(range(min = 1)))]
     history: Option<u64>,
-    /// The revision of a rollback whose content to redeliver.
+    /// Revision whose configs to publish again with a newline appended. Fails with 409 if one has
+    /// changed since, is encrypted, or would get other values.
     redeliver: Option<u64>,
+    /// With redeliver, writes nothing, and returns restartAddresses and redelivery.
     #[serde(default)]
     dry_run: bool,
+    /// Roll back even if a config has changed since. With history, restores the content that the
+    /// entry shows.
     #[serde(default)]
     force: bool,
-    /// The config's current revision, or 0 if it must not exist.
+    /// With history and force: fail with 409 unless the config has this revision, or does not exist
+    /// if it is 0.
     expected_revision: Option<u64>,
     #[serde(default)]
+    #[cfg_attr(test, schemars(length(max = 128)))]
     user: String,
+    /// Reason for the change, stored in the history. One line without control characters. Requires
+    /// feature level 8.
+    #[cfg_attr(test, schemars(length(max = 256)))]
     note: Option<String>,
+    /// Reason for bypassing the namespace's policy, as one line of 1 to 256 characters. Requires
+    /// the administer permission on every config, and is recorded in the audit log and as an event.
     emergency: Option<String>,
 }
 
@@ -129,4 +146,30 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<ChangesRe
             redelivery::advice(node, caller, reply.revision).await;
     }
     Ok(ok(&result))
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn apply() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Changes,
+            "rollBackChange",
+            "Roll back one revision or one history entry",
+        )
+        .body::<RollbackRequest>()
+        .response(
+            200,
+            "The rollback is stored on disk by a majority of voters and applied on this node",
+        )
+        .response(404, "The history of the change is missing or incomplete")
+        .response(
+            409,
+            "A config has changed since, or a policy or a running rollout blocks the change",
+        )
+        .response(413, "The changes exceed the size of one transaction")
+        .response(500, "The history cannot be read on this node")
+    }
 }

@@ -100,3 +100,45 @@ pub(crate) async fn callers_of(request: NativeRequest) -> NativeResult<Json<Call
         observation,
     })
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn readers_of_one() -> OperationSpec {
+        OperationSpec::new(Tag::Clients, "listConfigReaders", "List the readers of a config")
+            .params(Param::config_key())
+            .param(Param::bounded(
+                "limit",
+                (ROW_LIMITS.0, MAX_CLIENT_ROWS),
+                "Maximum number of clients to return",
+            ))
+            .response(200, "The usage records of all nodes")
+    }
+
+    pub(crate) fn readers_of_many() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Clients,
+            "listReadersOfConfigs",
+            "Get the last three readers of each of several configs",
+        )
+        .body::<ReadersRequest>()
+        .response(200, "The usage records of all nodes")
+    }
+
+    pub(crate) fn callers_of() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Clients,
+            "listServiceCallers",
+            "List the callers and dependencies of a service",
+        )
+        .params(Param::service_key())
+        .param(Param::bounded(
+            "limit",
+            (ROW_LIMITS.0, MAX_CLIENT_ROWS),
+            "Maximum number of clients to return",
+        ))
+        .response(200, "The usage records of all nodes")
+    }
+}

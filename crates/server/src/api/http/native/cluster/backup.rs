@@ -105,3 +105,42 @@ impl BackupRange {
         Ok(Self { name: text("name")?, offset: number("offset")?, length })
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    const FILE: BodySpec = BodySpec {
+        media_type: "application/octet-stream",
+        schema: |_| schemars::json_schema!({"type": "string", "format": "binary"}),
+    };
+
+    pub(crate) fn begin() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Backups,
+            "createBackup",
+            "Create a backup on this node for download",
+        )
+        .param(
+            Param::flag("stale", "Save this node's applied state without contacting the leader")
+                .default(false),
+        )
+        .response(200, "The backup")
+        .response(500, "The backup could not be written")
+    }
+
+    pub(crate) fn download() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Backups,
+            "downloadBackup",
+            "Download up to 8 MiB of a backup from the node that created it",
+        )
+        .param(
+            Param::text("name", "Name of the backup, from the response that created it").required(),
+        )
+        .param(Param::integer("offset", "Position of the first byte").required())
+        .param(Param::integer("length", "Maximum number of bytes").required())
+        .raw(200, FILE, "The bytes")
+        .response(404, "This node has no backup with the name")
+    }
+}

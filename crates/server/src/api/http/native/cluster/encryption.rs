@@ -82,3 +82,26 @@ pub(crate) async fn rotate(request: NativeRequest) -> NativeResult<Json<KeyRotat
         Err(RotateKeyError::Write(failure)) => Err(request.failure_page(&failure)),
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn status() -> OperationSpec {
+        OperationSpec::new(Tag::Cluster, "getEncryption", "Get the status of encryption at rest")
+            .response(200, "The active key, and the keys and files of each member")
+    }
+
+    pub(crate) fn rotate() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "rotateEncryptionKey",
+            "Enable encryption at rest, or change its active key",
+        )
+        .details("The members rewrite their files in the background.")
+        .body::<RotateKey>()
+        .response(200, "The key is active")
+        .response(409, "A member lacks the key or does not respond")
+    }
+}

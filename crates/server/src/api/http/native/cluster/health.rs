@@ -45,6 +45,7 @@ pub(crate) async fn problems(request: NativeRequest) -> NativeResult<Json<Proble
 
 /// The response of `GET /quorate/v1/cluster/replication`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Replication"))]
 pub(crate) struct ReplicationReport {
     nodes: Vec<MemberLag>,
 }
@@ -58,8 +59,10 @@ pub(crate) async fn replication(request: NativeRequest) -> NativeResult<Json<Rep
 /// The response of `GET /quorate/v1/series`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Series"))]
 pub(crate) struct TrafficReport {
     interval_ms: u64,
+    /// Oldest first, at most 360.
     points: Vec<TrafficPoint>,
 }
 
@@ -67,4 +70,49 @@ pub(crate) struct TrafficReport {
 pub(crate) async fn series(request: NativeRequest) -> NativeResult<Json<TrafficReport>> {
     let points = request.app.traffic.points();
     request.reply(&TrafficReport { interval_ms: traffic_history::INTERVAL_MS, points })
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn show() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "getStatus",
+            "Get the quorum and the alarms, without waiting for another node",
+        )
+        .response(200, "The cluster as this node sees it")
+    }
+
+    pub(crate) fn problems() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "listProblems",
+            "List the problems of the cluster, its services and its clients, also without a quorum",
+        )
+        .param(Param::text(
+            "namespace",
+            "Limits services, clients and rollouts to one namespace. The default is all.",
+        ))
+        .response(200, "The problems that the caller may see")
+    }
+
+    pub(crate) fn replication() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "getReplication",
+            "Get the replication lag of every member",
+        )
+        .response(200, "One row per member")
+    }
+
+    pub(crate) fn series() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Cluster,
+            "getTrafficSeries",
+            "Get this node's traffic during the last hour",
+        )
+        .response(200, "One point per interval since the node started")
+    }
 }

@@ -29,6 +29,7 @@ static LISTINGS: Semaphore = Semaphore::const_new(2);
 /// The request body of `POST`, which has no fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct RunBackupBody {}
 
 /// Reports on scheduled backups.
@@ -97,5 +98,35 @@ pub(crate) async fn run_now(request: NativeRequest) -> NativeResult<Json<BackupR
     match status::request(&app.node, app.deadline()).await {
         Ok(revision) => Ok(ok(&BackupRequested { request_revision: revision.0 })),
         Err(failure) => Err(request.failure_page(&failure)),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn report() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Backups,
+            "getScheduledBackups",
+            "Get the status of scheduled backups",
+        )
+        .param(
+            Param::flag("list", "Also list the destination, which can take 8 seconds")
+                .default(true),
+        )
+        .response(200, "The status")
+    }
+
+    pub(crate) fn run_now() -> OperationSpec {
+        OperationSpec::new(Tag::Backups, "requestScheduledBackup", "Request a scheduled backup now")
+            .details(
+                "The request is finished when attemptRevision reaches requestRevision, and has \
+                 succeeded when lastSuccess.revision does.",
+            )
+            .optional_body::<RunBackupBody>()
+            .response(200, "The request is stored")
+            .response(409, "This node has no backup_url")
     }
 }

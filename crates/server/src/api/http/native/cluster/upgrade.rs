@@ -33,3 +33,14 @@ pub(crate) async fn finish(request: NativeRequest) -> NativeResult<Json<ChangeBo
         )),
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn finish() -> OperationSpec {
+        OperationSpec::new(Tag::Cluster, "finishUpgrade", "Raise a held feature level")
+            .response(200, "The level was raised, or was already current")
+            .response(409, "A member is unreachable or not upgraded")
+    }
+}

@@ -85,3 +85,34 @@ fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
         may_write: caller.can_write(key),
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(Tag::Gray, "listGrayReleases", "List active gray releases")
+            .params(Param::config_filters())
+            .param(Param::bounded(
+                "limit",
+                (DEFAULT_LIMIT, MAX_LIMIT),
+                "Maximum number of releases to return",
+            ))
+            .param(Param::skip())
+            .param(Param::after())
+            .response(200, "One page of gray releases")
+    }
+
+    pub(crate) fn get() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Gray,
+            "getGrayRelease",
+            "Get an active gray release with its content",
+        )
+        .params(Param::config_key())
+        .param(Param::gray_name())
+        .response(200, "The gray release")
+        .response(404, "The config has no gray release with this name")
+    }
+}

@@ -89,3 +89,41 @@ fn writable_key(
     let key = caller.authorize(parameters.key()?)?;
     if is_dry_run(&parameters.0) == Ok(false) { Ok(key) } else { Err(bad_request(NO_DRY_RUN)) }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn start() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Gray,
+            "startGrayRelease",
+            "Start or replace a gray release for the gRPC clients whose labels match",
+        )
+        .params(Param::config_key())
+        .body::<LabelReleaseRequest>()
+        .response(200, "The gray release was published")
+        .response(409, "A policy or a running rollout blocks the change")
+    }
+
+    pub(crate) fn stop() -> OperationSpec {
+        OperationSpec::new(Tag::Gray, "stopGrayRelease", "Stop a gray release")
+            .params(Param::config_key())
+            .param(Param::gray_name())
+            .param(Param::text("note", "Note for the history"))
+            .param(Param::text(
+                "user",
+                "Author for the history, if the caller is not authenticated",
+            ))
+            .param(Param::text(
+                "emergency",
+                "Reason for bypassing the namespace's policy, as one line of 1 to 256 \
+                 characters. Requires the administer permission on every config, and is recorded \
+                 in the audit log and as an event.",
+            ))
+            .response(200, "The gray release was stopped")
+            .response(404, "The config has no gray release with this name")
+            .response(409, "A policy or a running rollout blocks the change")
+    }
+}

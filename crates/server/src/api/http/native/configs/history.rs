@@ -114,3 +114,39 @@ fn to_row((entry, summary): &LoadedEntry) -> HistoryRow {
         note: source.map(|source| source.note.clone()),
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "listHistory",
+            "List history entries of all configs, newest first",
+        )
+        .params(Param::config_filters())
+        .param(Param::config_kinds())
+        .param(
+            Param::flag(
+                "removed",
+                "If true, list only the latest deletion of each config that no longer exists",
+            )
+            .default(false),
+        )
+        .param(Param::integer("revision", "Return only the entries written by this revision"))
+        .param(Param::integer(
+            "at",
+            "Also locate the version that one config had at this revision. Requires group \
+             and dataId without wildcards.",
+        ))
+        .param(Param::bounded(
+            "limit",
+            DEFAULT_AND_MAX_LIMIT,
+            "Maximum number of entries to return",
+        ))
+        .param(Param::after())
+        .response(200, "One page of history. A short page is not necessarily the last; check next.")
+    }
+}

@@ -46,21 +46,28 @@ pub(crate) async fn of_config(request: NativeRequest) -> NativeResult<Json<Confi
 /// The response of `GET /quorate/v1/listeners`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Listeners"))]
 pub(crate) struct ListenerPage {
     total: usize,
     listeners: Vec<ListenerRow>,
+    /// Cursor to send as after for the next page, or null on the last page.
     next: Option<String>,
+    /// Whether a node has more than 10,000 listeners at the address.
     is_cut: bool,
+    /// Number of nodes that did not respond.
     silent_nodes: usize,
 }
 
+/// One listener of one config.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ListenerRow {
     #[serde(flatten)]
     config: ConfigName,
     #[serde(flatten)]
     client: ConfigListenerRow,
+    /// Whether the config does not exist.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_missing: bool,
 }
@@ -99,4 +106,37 @@ fn row(
     let ListeningClient { address, app, tag, polls, md5, is_current } = client;
     let protocol = if polls { "http" } else { "grpc" }.to_owned();
     ConfigListenerRow { address, app, tag, protocol, node, md5, is_current, facts }
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn of_config() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Clients,
+            "listConfigListeners",
+            "List the clients on all nodes that listen to a config",
+        )
+        .params(Param::config_key())
+        .param(Param::bounded(
+            "limit",
+            CLIENT_LIMITS,
+            "Maximum number of clients to return. Outdated clients are listed first.",
+        ))
+        .response(200, "The current listeners")
+    }
+
+    pub(crate) fn at_address() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Clients,
+            "listAddressListeners",
+            "List the listeners at a client address, on all nodes",
+        )
+        .param(Param::text("address", "IP address of the client").required())
+        .param(Param::namespace_filter())
+        .params(Param::page())
+        .response(200, "One page of listeners, ordered by config")
+    }
 }

@@ -126,3 +126,53 @@ pub(crate) async fn rules(request: NativeRequest) -> NativeResult<Json<MaskingIn
     let key = key.map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?;
     request.reply(&MaskingInfo { rules: masking::patterns(&state, request.caller(), &key)? })
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn view() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "viewConfig",
+            "Get one version of a config, with its secrets masked",
+        )
+        .params(Param::config_key())
+        .param(Param::text("version", "current, history:ID or gray:NAME").default("current"))
+        .param(Param::reveal())
+        .response(200, "The version")
+        .response(404, "The config or the version does not exist")
+    }
+
+    pub(crate) fn diff() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "diffConfigs",
+            "Get the two texts of a diff, with their secrets masked",
+        )
+        .params(Param::config_key())
+        .param(
+            Param::text("from", "First version: current, absent, history:ID or gray:NAME")
+                .default("current"),
+        )
+        .param(Param::text("to", "Second version, in the same form").default("current"))
+        .param(Param::text(
+            "toNamespace",
+            "Namespace of the second version. Default: that of the first.",
+        ))
+        .param(Param::text("toGroup", "Group of the second version. Default: that of the first."))
+        .param(Param::text(
+            "toDataId",
+            "Data ID of the second version. Default: that of the first.",
+        ))
+        .param(Param::reveal())
+        .response(200, "The texts")
+        .response(404, "A version does not exist")
+    }
+
+    pub(crate) fn rules() -> OperationSpec {
+        OperationSpec::new(Tag::Configs, "getMaskingRules", "Get a namespace's masking rules")
+            .param(Param::namespace())
+            .response(200, "The rules")
+    }
+}

@@ -56,3 +56,25 @@ fn parse_and_plan(
     plan.content.take_if(|_| !with_content);
     Ok(plan)
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn plan() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "planPromotion",
+            "Compare two configs by key, and merge the selected keys into the target's text",
+        )
+        .details(
+            "Writes nothing, and requires read permission on both configs. Publish the \
+             content with targetMd5 as expectedMd5.",
+        )
+        .param(Param::reveal())
+        .body::<PromotionRequest>()
+        .response(200, "The plan")
+        .response(404, "The source does not exist")
+    }
+}

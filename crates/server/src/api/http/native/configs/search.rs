@@ -57,3 +57,44 @@ fn render(line_match: LineMatch) -> SearchMatch {
         is_masked,
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn search() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "searchConfigs",
+            "Search data IDs and config content, ignoring case",
+        )
+        .param(
+            Param::text("text", "Text to search for: a single line of 1 to 256 characters")
+                .required(),
+        )
+        .param(Param::namespace_filter())
+        .param(Param::text("group", "Search only this group"))
+        .param(Param::bounded(
+            "limit",
+            MATCH_LIMITS,
+            "Number of matches after which the search stops. The current config is always \
+             completed.",
+        ))
+        .param(Param::bounded("lines", LINE_LIMITS, "Maximum number of matches per config"))
+        .param(
+            Param::flag(
+                "reveal",
+                "Search the stored content of the masked configs that the caller may read. Each \
+                 one that matches is audited.",
+            )
+            .default(false),
+        )
+        .param(Param::after())
+        .response(
+            200,
+            "The matches found. One request scans a limited number of bytes; use next to \
+             continue.",
+        )
+    }
+}

@@ -17,6 +17,7 @@ use crate::platform::work_queue::{WORK_QUEUE, WorkClass};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Draft"))]
 struct DraftForm {
     r#type: String,
     content: String,
@@ -49,4 +50,20 @@ fn check(buffered: &BufferedBody, memory: usize) -> NativeResult<Inspection> {
         return Err(bad_request(&format!("unknown config type {kind:?}", kind = excerpt(&kind))));
     }
     Ok(inspect(DocumentFormat::named(known), content.as_bytes(), memory))
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn check_draft() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "checkContent",
+            "Check content for syntax errors and likely mistakes",
+        )
+        .body::<DraftForm>()
+        .response(200, "The first syntax error in mistake, or null if there is none")
+    }
 }

@@ -1,5 +1,4 @@
-//! `/quorate/v1/endpoints` and `/quorate/v1/webhooks`. Requests and responses are JSON, as described
-//! in `docs/openapi.json`.
+//! `/quorate/v1/endpoints` and `/quorate/v1/webhooks`.
 
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
@@ -26,22 +25,29 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RotateSecret"))]
 struct RotateRequest {
+    /// Signing secret: whsec_ followed by 24 to 64 bytes in Base64, or the secret of a DingTalk or
+    /// Feishu bot, for which it is required.
     secret: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "SkipEvents"))]
 struct SkipRequest {
+    /// Discard all undelivered events.
     #[serde(default)]
     all: bool,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct NoParameters {}
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct DeletedIntegration {
     name: String,
 }
@@ -195,5 +201,129 @@ fn render_error(error: &IntegrationError) -> Response {
             render(StatusCode::INTERNAL_SERVER_ERROR, ApiErrorCode::Internal)
         }
         IntegrationError::Operation(failure) => *failed(failure),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use super::*;
+    use crate::api::http::native::openapi::prelude::*;
+    use crate::domain::safe_changes::integrations::endpoint::EndpointRequest;
+    use crate::domain::safe_changes::integrations::webhook_api::WebhookRequest;
+
+    fn name() -> Param {
+        let name = Param::text("name", "Name of the endpoint or webhook").in_path();
+        name.with("pattern", "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")
+    }
+
+    pub(crate) fn list_endpoints() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "listEndpoints", "List the endpoints")
+            .response(200, "The endpoints, sorted by name")
+    }
+
+    pub(crate) fn get_endpoint() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "getEndpoint", "Get an endpoint")
+            .param(name())
+            .response(200, "The endpoint")
+            .response(404, "The endpoint does not exist")
+    }
+
+    pub(crate) fn set_endpoint() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "setEndpoint", "Create or replace an endpoint")
+            .param(name())
+            .body::<EndpointRequest>()
+            .response(200, "The endpoint")
+            .response(404, "The request keeps a part of an endpoint that does not exist")
+            .response(409, "There are too many endpoints, or the node has no cluster secret")
+            .response(413, "The request body exceeds 64 KiB")
+    }
+
+    pub(crate) fn delete_endpoint() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "deleteEndpoint", "Delete an endpoint")
+            .param(name())
+            .response(200, "The name that was deleted")
+            .response(404, "The endpoint does not exist")
+            .response(409, "The endpoint is in use")
+    }
+
+    pub(crate) fn list_webhooks() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "listWebhooks", "List the webhooks")
+            .response(200, "The webhooks, sorted by name")
+    }
+
+    pub(crate) fn get_webhook() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "getWebhook", "Get a webhook")
+            .param(name())
+            .response(200, "The webhook")
+            .response(404, "The webhook does not exist")
+    }
+
+    pub(crate) fn set_webhook() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "setWebhook", "Create or replace a webhook")
+            .param(name())
+            .body::<WebhookRequest>()
+            .response(200, "The webhook")
+            .response(404, "The endpoint does not exist")
+            .response(409, "There are too many webhooks, or the node has no cluster secret")
+            .response(413, "The request body exceeds 64 KiB")
+    }
+
+    pub(crate) fn delete_webhook() -> OperationSpec {
+        OperationSpec::new(Tag::Integrations, "deleteWebhook", "Delete a webhook")
+            .param(name())
+            .response(200, "The name that was deleted")
+            .response(404, "The webhook does not exist")
+    }
+
+    pub(crate) fn resume_webhook() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Integrations,
+            "resumeWebhook",
+            "Resume a disabled or suspended webhook, or retry a failing one now",
+        )
+        .param(name())
+        .optional_body::<NoParameters>()
+        .response(200, "The webhook")
+        .response(404, "The webhook does not exist")
+    }
+
+    pub(crate) fn rotate_secret() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Integrations,
+            "rotateWebhookSecret",
+            "Replace the signing secret, and sign with both for 24 hours",
+        )
+        .param(name())
+        .optional_body::<RotateRequest>()
+        .response(200, "The webhook")
+        .response(404, "The webhook does not exist")
+        .response(409, "The node has no cluster secret")
+        .response(413, "The request body exceeds 64 KiB")
+    }
+
+    pub(crate) fn skip_events() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Integrations,
+            "skipWebhookEvents",
+            "Discard the next undelivered event",
+        )
+        .param(name())
+        .optional_body::<SkipRequest>()
+        .response(200, "The webhook")
+        .response(404, "The webhook does not exist")
+        .response(409, "There is no undelivered event")
+        .response(413, "The request body exceeds 64 KiB")
+    }
+
+    pub(crate) fn test_webhook() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Integrations,
+            "testWebhook",
+            "Send a webhook.test event from this node",
+        )
+        .param(name())
+        .optional_body::<NoParameters>()
+        .response(200, "The result of the delivery")
+        .response(404, "The webhook does not exist")
     }
 }

@@ -130,3 +130,34 @@ impl Drop for OpenStream {
         self.app.metrics.events.watch_streams.dec();
     }
 }
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+    use crate::domain::safe_changes::events::event::FeedEvent;
+
+    pub(crate) fn open() -> OperationSpec {
+        OperationSpec::new(Tag::Events, "watchEvents", "Stream events as server-sent events")
+            .details(
+                "The data of each event is a FeedEvent, limited to the configs that the caller \
+                 may read. A heartbeat with the current ID follows every 15 seconds.",
+            )
+            .param(Param::text(
+                "namespace",
+                "Pattern for the namespace, in which * matches any characters",
+            ))
+            .param(Param::text("group", "Pattern for the group, in which * matches any characters"))
+            .param(Param::text(
+                "dataId",
+                "Pattern for the data ID, in which * matches any characters",
+            ))
+            .param(Param::text("types", "Comma-separated patterns for event types"))
+            .param(Param::text(
+                "after",
+                "Event ID or revision to start after. The default is the current revision.",
+            ))
+            .param(Param::text("Last-Event-ID", "Takes precedence over after").in_header())
+            .raw(200, BodySpec::new::<FeedEvent>("text/event-stream"), "The stream")
+            .response(410, "The event ID has expired, or belongs to another cluster")
+    }
+}

@@ -12,21 +12,24 @@ use crate::domain::lock::owned::LockKind;
 
 /// The response of `GET /quorate/v1/locks`.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Locks"))]
 pub(crate) struct LockPage {
     total: usize,
     locks: Vec<LockRow>,
+    /// Cursor to send as after for the next page, or null on the last page.
     next: Option<String>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct LockRow {
     name: String,
     kind: HeldLockKind,
     owner: String,
+    /// Number of times that the owner has acquired the lock.
     holds: u32,
-    /// The token that releases a lock of kind `simple`. `None` for other kinds, and if the caller
-    /// may not write the lock.
+    /// Fencing token of a simple lock, if the caller may write it.
     token: Option<u64>,
     remaining_ms: u64,
     may_write: bool,
@@ -34,6 +37,7 @@ struct LockRow {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 enum HeldLockKind {
     Simple,
     Reentrant,
@@ -70,5 +74,17 @@ fn row(caller: &Caller, lock: HeldLock) -> LockRow {
         token: (may_write && kind.is_none()).then_some(token.0),
         remaining_ms,
         may_write,
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod docs {
+    use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn list() -> OperationSpec {
+        OperationSpec::new(Tag::Locks, "listLocks", "List the locks that are held")
+            .param(Param::matching("name", "the lock name"))
+            .params(Param::page())
+            .response(200, "One page of locks, ordered by name")
     }
 }

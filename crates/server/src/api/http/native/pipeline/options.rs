@@ -23,6 +23,17 @@ pub(crate) struct RouteOptions {
     pub(crate) availability: RouteAvailability,
     /// Whether a large response is sent even if the memory budget for responses is exhausted.
     pub(crate) bypasses_budget: bool,
+    #[cfg_attr(not(test), expect(dead_code, reason = "only docs/openapi.json depends on it"))]
+    pub(crate) errors: ErrorFormat,
+}
+
+/// The body of the errors that a handler returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ErrorFormat {
+    /// `{"error": text}`.
+    Message,
+    /// The error page of Nacos, with which the administrative routes were released.
+    Page,
 }
 
 /// The way a request body is read. The limits in [`crate::api::http::request::body`] apply to it.

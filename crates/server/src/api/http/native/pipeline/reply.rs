@@ -68,10 +68,13 @@ pub(crate) fn ok<T: Serialize>(body: &T) -> Json<T> {
 
 /// The cause of a failed request.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Error"))]
 pub(crate) struct NativeError<'a> {
     pub(crate) error: &'a str,
+    /// Position of the change that failed, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) change: Option<u64>,
+    /// Path of the invalid field of a rollout request, such as strategy.steps[1].bake.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) field: Option<&'a str>,
 }

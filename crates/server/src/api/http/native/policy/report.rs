@@ -23,39 +23,53 @@ use crate::domain::safe_changes::strategy::Strategy;
 /// The response of `GET /quorate/v1/policy`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Policy"))]
 pub(crate) struct PolicyReport<'a> {
     namespace: &'a str,
     exists: bool,
+    /// Revision of the policy's config.
+    #[cfg_attr(test, schemars(with = "Option<u64>"))]
     revision: Option<Revision>,
-    /// The reason the stored policy is invalid.
+    /// The reason the stored policy is invalid. Only the policy itself can then be changed.
     error: Option<String>,
+    /// The freeze that is in effect.
     freeze: Option<FreezeReport>,
+    /// The available strategies by name, in the form that a rollout reports.
     strategies: BTreeMap<&'a str, &'a Strategy>,
-    /// The number of approvals that a change of the policy needs.
+    /// Approvals that a change of the policy needs.
     policy_approvals: u32,
+    /// Whether the caller may administer the whole namespace.
     can_bypass: bool,
+    /// What applies to the config that group and dataId name.
     key: Option<ProtectionReport<'a>>,
-    /// Present unless the request names a config.
+    /// The part of the policy that concerns the caller. Null if the request names a config.
     applicable: Option<ApplicablePolicy>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct FreezeReport {
     reason: String,
-    /// Unix time in milliseconds.
+    /// End of the freeze and of any that adjoin it, in Unix milliseconds.
     until: u64,
 }
 
 /// The policy's requirements for one config.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct ProtectionReport<'a> {
+    /// Index of the matching rule, starting at 0.
     rule: Option<usize>,
     approvals: u32,
+    /// Name of the required strategy.
     strategy: Option<&'a str>,
     freeze_applies: bool,
+    /// The freeze that blocks this config now.
     freeze: Option<FreezeReport>,
+    /// Whether the policy allows a change without a rollout.
     is_direct_write_allowed: bool,
+    /// Whether the caller may change this config in an emergency.
     can_bypass: bool,
 }
 
@@ -107,19 +121,23 @@ impl<'a> PolicyReport<'a> {
 /// The response of `POST /quorate/v1/policy/check`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyCheck"))]
 pub(crate) struct DraftReport {
     valid: bool,
     error: Option<DraftError>,
-    /// The number of approvals that publishing the draft needs.
+    /// Approvals that publishing this content needs.
     approvals: u32,
+    /// Parts of the policy that have no effect.
     warnings: Vec<String>,
-    /// Whether publishing the draft needs `endFreeze`.
+    /// Present if publishing this content needs endFreeze, and the caller may publish it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     ends_freeze: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 struct DraftError {
+    /// Path of the invalid field, or empty for the whole document.
     field: String,
     message: String,
     line: Option<usize>,

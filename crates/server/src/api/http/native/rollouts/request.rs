@@ -25,33 +25,63 @@ use crate::domain::safe_changes::rollout::query::RolloutFilter;
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 use crate::domain::safe_changes::strategy::{InvalidStrategy, Strategy};
 
-const DEFAULT_PAGE_SIZE: usize = 50;
-const MAX_PAGE_SIZE: usize = 200;
+pub(super) const DEFAULT_PAGE_SIZE: usize = 50;
+pub(super) const MAX_PAGE_SIZE: usize = 200;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct CreateRolloutBody {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NewRollout"))]
+pub(super) struct CreateRolloutBody {
+    /// The changes to apply. Each config may appear only once.
+    #[cfg_attr(test, schemars(length(min = 1, max = MAX_PARTS)))]
     changes: Vec<ChangePart>,
+    /// A name, default, none, or an inline strategy. If omitted, the strategy that the policy
+    /// requires, or else no steps.
+    #[cfg_attr(test, schemars(with = "Option<super::request_schema::RequestedStrategy>"))]
     strategy: Option<Value>,
+    /// Earliest start. Unix milliseconds or RFC 3339.
+    #[cfg_attr(test, schemars(extend("type" = ["integer", "string", "null"])))]
     not_before: Option<Value>,
+    /// Latest start; by default 1 hour after notBefore, or else in 7 days. Unix milliseconds or RFC
+    /// 3339.
+    #[cfg_attr(test, schemars(extend("type" = ["integer", "string", "null"])))]
     not_after: Option<Value>,
+    /// One line without control characters.
+    #[cfg_attr(test, schemars(length(max = 256)))]
     reason: Option<String>,
+    /// A repeated request with this ID returns the author's existing rollout.
+    #[cfg_attr(test, schemars(length(min = 1, max = 128)))]
     request_id: Option<String>,
+    /// Return an open rollout with the same changes, strategy and schedule, if the caller may read
+    /// it. Fail with 409 if another open rollout changes one of the configs.
     #[serde(default)]
     attach: bool,
+    /// Allow a change to the policy to end a freeze early.
     #[serde(default)]
     end_freeze: bool,
+    /// Check the request without storing it.
     #[serde(default)]
     dry_run: bool,
+    /// Author to record in the history. An authenticated user's name takes precedence, and the
+    /// field is ignored when access control is enforced.
+    #[cfg_attr(test, schemars(length(max = 128)))]
     user: Option<String>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-struct RolloutActionBody {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RolloutAction"))]
+pub(super) struct RolloutActionBody {
+    /// Only for an approval: publish without steps if no client listens to the configs at the
+    /// start.
     #[serde(default, rename = "skipSteps")]
     skips_steps: bool,
+    /// One line without control characters.
+    #[cfg_attr(test, schemars(length(max = 256)))]
     reason: Option<String>,
+    /// Author to record in the history. An authenticated user's name takes precedence, and the
+    /// field is ignored when access control is enforced.
+    #[cfg_attr(test, schemars(length(max = 128)))]
     user: Option<String>,
 }
 

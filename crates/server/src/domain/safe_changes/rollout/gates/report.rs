@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The verdict of a gate, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum GateStatus {
     /// The rollout may advance.
     Pass,
@@ -20,6 +21,7 @@ pub enum GateStatus {
 /// The type of a gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum GateKind {
     Delivery,
     Clients,
@@ -88,6 +90,7 @@ impl GateCode {
 /// The latest result of one gate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GateResult {
     #[serde(rename = "type")]
     pub kind: GateKind,
@@ -95,6 +98,8 @@ pub struct GateResult {
     pub(crate) endpoint: Option<String>,
     #[serde(rename = "verdict")]
     pub status: GateStatus,
+    /// Stable code of the measurement, such as clients_lost.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub(crate) code: GateCode,
     /// The measurement behind the status, in full sentences.
     pub message: String,
@@ -102,10 +107,10 @@ pub struct GateResult {
     pub(crate) value: Option<f64>,
     /// The first lost addresses of the cohort.
     pub lost_addresses: Vec<String>,
-    /// The application that the result is about, if it is about one.
+    /// The application that the result is about, for display.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) application: Option<String>,
-    /// Whether waiting cannot resolve an unknown status, so that the timeout does not apply.
+    /// True if an unknown verdict takes effect without the timeout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) hold: bool,
 }
@@ -144,6 +149,7 @@ impl GateResult {
 
 /// The number of client addresses that listen to a rollout's configs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientsByVersion {
     pub total: usize,
     /// The addresses that the rollout selects.

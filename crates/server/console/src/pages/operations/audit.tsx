@@ -110,13 +110,13 @@ function AuditRecords({ filter }: { filter: AuditFilter }): JSX.Element {
 export function AuditPage(): JSX.Element {
   const [generation, setGeneration] = useState(0);
   const [isVerifying, setVerifying] = useState(false);
-  const filter = {
+  const filter: AuditFilter = {
     since: queryParam("since") || DEFAULT_RANGE,
     user: queryParam("user"),
     // The filter also accepts an action as the table shows it.
     action: ACTIONS.find((it) => actionName(it) === queryParam("action")) ?? queryParam("action"),
     resource: queryParam("resource"),
-    outcome: queryParam("outcome"),
+    outcome: OUTCOMES.find((it) => it === queryParam("outcome")) ?? "",
   };
   const ranges = RANGES.map((it) => ({ value: it === DEFAULT_RANGE ? "" : it, label: t(`auditRange_${it}`) }));
   const outcomes = OUTCOMES.map((value) => ({ value, label: t(`auditOutcome_${value}`) }));

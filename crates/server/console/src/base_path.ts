@@ -10,6 +10,3 @@ export const PREFIX = scriptPath.slice(0, Math.max(0, scriptPath.lastIndexOf("/c
 
 /** The path of the console's first page, with a trailing slash. */
 export const BASE = `${PREFIX}/console/`;
-
-/** Returns the URL path of an API route. A prefix replaces the route's default context path. */
-export const apiPath = (route: string): string => (PREFIX === "" ? route : PREFIX + route.replace(/^\/nacos\//, "/"));

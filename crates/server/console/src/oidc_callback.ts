@@ -1,6 +1,7 @@
 // Handles the OIDC redirect. On load, removes the callback parameters from the URL before the router reads it, and
 // restores the URL that was open before login.
 
+import type { Schemas } from "./api/schema.ts";
 import { BASE } from "./base_path.ts";
 
 const STORAGE_KEY = "quorate.login";
@@ -14,9 +15,11 @@ export function redirectUris(entry: string): string[] {
   return name === "" ? [sharedUri] : [sharedUri, `${sharedUri}/${name}`];
 }
 
+export type LoginTicket = Schemas["LoginTicket"];
+
 export interface OidcCallback {
   /** Login state from the server, which must be sent back to complete the login. */
-  kept: unknown;
+  kept: LoginTicket | undefined;
   code: string;
   state: string;
   iss: string | null;
@@ -25,14 +28,14 @@ export interface OidcCallback {
 }
 
 /** Saves the login state and the current URL in this tab before the redirect to the provider. */
-export function savePendingLogin(kept: unknown): void {
+export function savePendingLogin(kept: LoginTicket): void {
   sessionStorage.setItem(STORAGE_KEY, JSON.stringify({ kept, view: location.href }));
 }
 
 function readCallback(): OidcCallback | undefined {
   if (location.pathname !== CALLBACK_PATH) return undefined;
   const params = new URL(location.href).searchParams;
-  let saved: { kept?: unknown; view?: string } = {};
+  let saved: { kept?: LoginTicket; view?: string } = {};
   try {
     saved = JSON.parse(sessionStorage.getItem(STORAGE_KEY) ?? "{}") as typeof saved;
     sessionStorage.removeItem(STORAGE_KEY);

@@ -1,6 +1,7 @@
 // Access control API: users, roles, API tokens, identity providers, the auth mode and denials.
 
 import { requestJson } from "./client.ts";
+import type { Exact } from "./exact.ts";
 import type { Schemas } from "./schema.ts";
 
 const PATH = "/quorate/v1/access";
@@ -34,16 +35,23 @@ export type AccessChange = Schemas["AccessChange"];
 export type AccessChangeResult = Schemas["AccessChanged"];
 
 /** Applies one change. It takes effect on each node as soon as that node applies it. */
-export const changeAccess = async (json: AccessChange): Promise<AccessChangeResult> =>
-  (await requestJson("POST", PATH, { json })) as AccessChangeResult;
+export async function changeAccess<Change extends AccessChange>(
+  change: Exact<Change, AccessChange>,
+): Promise<AccessChangeResult> {
+  const json: AccessChange = change;
+  const result = await requestJson("POST", PATH, { json });
+  // Only an import, which the console never sends, has another response.
+  if (!("done" in result)) throw new TypeError("unexpected response to an access change");
+  return result;
+}
 
 export type ClientCounts = Schemas["ClientCounts"];
 
 /** The connected clients of a user, and the instances that they have registered. */
 type ClientsOfUser = Schemas["AffectedClients"];
 
-export const countClientsOfUser = async (user: string, signal: AbortSignal): Promise<ClientsOfUser> =>
-  (await requestJson("GET", `${PATH}/clients`, { params: { user }, signal })) as ClientsOfUser;
+export const countClientsOfUser = (user: string, signal: AbortSignal): Promise<ClientsOfUser> =>
+  requestJson("GET", `${PATH}/clients`, { params: { user }, signal });
 
 /** The denied requests of one client for one resource and action. */
 export type Denial = Schemas["Denials"]["refusals"][number];

@@ -14,6 +14,7 @@ import {
 } from "./ai_registry.ts";
 import { requestData, requestJson } from "./client.ts";
 import type { Page } from "./configs.ts";
+import type { ResponseOf } from "./schema.ts";
 
 const PATH = "/v3/console/ai/a2a";
 
@@ -82,8 +83,13 @@ export async function getAgent({ namespace, name }: AiKey, version: string, opti
   };
 }
 
+type AgentEndpoint = Pick<
+  ResponseOf<"GET", "/quorate/v1/agent-cards/endpoints">["endpoints"][number],
+  "url" | "protocolBinding" | "protocolVersion"
+>;
+
 /** Returns the enabled, healthy endpoints of a version, in the form of a card's interfaces. */
-export async function listAgentEndpoints(key: AiKey, version: string, signal: AbortSignal): Promise<JsonObject[]> {
+export async function listAgentEndpoints(key: AiKey, version: string, signal: AbortSignal): Promise<AgentEndpoint[]> {
   const params = { namespace: key.namespace, name: key.name, version };
   const response = await requestJson("GET", "/quorate/v1/agent-cards/endpoints", { params, signal });
   return response.endpoints;

@@ -1,7 +1,7 @@
 // The parts of the AI registry API that MCP servers and agents share.
 
 import { asObject, asText, type JsonObject, parseExact } from "../json.ts";
-import { request, requestData } from "./client.ts";
+import { requestData, requestNacos } from "./client.ts";
 import type { NacosRoute } from "./schema.ts";
 
 /** Identifies an MCP server or an agent. */
@@ -46,7 +46,7 @@ export async function getDocument(
   { signal, isConsistent = false }: ReadOptions,
 ): Promise<JsonObject> {
   const consistency = isConsistent ? "linearizable" : undefined;
-  const response = await request("GET", path, { params: { ...params, consistency }, signal });
+  const response = await requestNacos("GET", path, { params: { ...params, consistency }, signal });
   return asObject(asObject(parseExact(await response.text()))["data"]);
 }
 
@@ -65,8 +65,8 @@ export class WritePending extends Error {
   }
 }
 
-export function checkWritten(result: unknown): void {
-  const { rollout } = asObject(result);
+/** Throws `WritePending` if the `rollout` field of a response is set. */
+export function checkWritten(rollout: unknown): void {
   if (typeof rollout === "number") throw new WritePending(rollout);
 }
 
@@ -77,5 +77,6 @@ export async function writeRegistry(
   params: Record<string, string | boolean | undefined>,
   policy: PolicyPath,
 ): Promise<void> {
-  checkWritten(await requestData(method, path, { params: { ...params, ...policy } }));
+  const result = await requestData(method, path, { params: { ...params, ...policy } });
+  checkWritten(asObject(result)["rollout"]);
 }

@@ -1,8 +1,8 @@
 // Config export and import as ZIP archives.
 
-import { request, requestData } from "./client.ts";
+import { requestData, requestNacos } from "./client.ts";
 import type { ConfigSummary } from "./configs.ts";
-import { noteOmissions } from "./kinds.ts";
+import { noteOmissions, type Omission } from "./kinds.ts";
 
 const PATH = "/v3/console/cs/config";
 
@@ -12,7 +12,7 @@ export async function exportArchive(
   rows?: ConfigSummary[],
 ): Promise<{ archive: Blob; isPartial: boolean }> {
   const params = { namespaceId: namespace, ids: rows?.map((row) => row.number).join(",") };
-  const response = await request("GET", `${PATH}/export2`, { params });
+  const response = await requestNacos("GET", `${PATH}/export2`, { params });
   return { archive: await response.blob(), isPartial: response.headers.has("Quorate-Omitted") };
 }
 
@@ -32,8 +32,8 @@ export async function importArchive(
 ): Promise<ImportResult> {
   type Counts = Partial<Record<"succCount" | "skipCount" | "unrecognizedCount", number>>;
   const params = { namespaceId: namespace, policy, note: note || undefined };
-  const counts = await requestData<Counts>("POST", `${PATH}/import`, { params, file });
-  noteOmissions(counts);
+  const counts = await requestData<Counts & { omissions?: Omission[] }>("POST", `${PATH}/import`, { params, file });
+  noteOmissions(counts.omissions);
   return {
     imported: counts.succCount ?? 0,
     skipped: counts.skipCount ?? 0,

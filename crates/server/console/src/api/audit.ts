@@ -1,6 +1,7 @@
 // Audit log API: queries and integrity verification.
 
 import { requestJson } from "./client.ts";
+import { withoutEmpty } from "./params.ts";
 import type { Schemas } from "./schema.ts";
 
 const PATH = "/quorate/v1/audit";
@@ -52,7 +53,7 @@ export interface AuditFilter {
   /** A substring, or a pattern with `*`. The same applies to `resource`. */
   action: string;
   resource: string;
-  outcome: string;
+  outcome: Outcome | "";
 }
 
 export interface AuditPage {
@@ -73,8 +74,7 @@ export async function queryAuditLog(
   after: string | undefined,
   signal?: AbortSignal,
 ): Promise<AuditPage> {
-  const criteria = Object.fromEntries(Object.entries(filter).filter(([, value]) => value !== ""));
-  const params = { ...criteria, limit: PAGE_SIZE, after };
+  const params = { ...withoutEmpty(filter), limit: PAGE_SIZE, after };
   const { records, next, isCut, silentNodes } = await requestJson("GET", PATH, { params, signal });
   if (records.length === 0 && next !== undefined && silentNodes === 0) return queryAuditLog(filter, next, signal);
   return {

@@ -27,7 +27,8 @@ export async function downloadBackup(
   let offset = 0;
   while (offset < sizeBytes) {
     onProgress({ receivedBytes: offset, totalBytes: sizeBytes });
-    const range = await download(PATH, { name, offset, length: RANGE_BYTES }).catch((error: unknown) => {
+    const params = { name, offset, length: RANGE_BYTES };
+    const range = await download(PATH, { params }).catch((error: unknown) => {
       throw isNotFound(error) ? new Error(t("backupUnavailable")) : error;
     });
     signal.throwIfAborted();

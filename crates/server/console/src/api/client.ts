@@ -1,11 +1,12 @@
 // HTTP client: parameter encoding, authentication and error handling.
 
-import { apiPath, PREFIX } from "../base_path.ts";
+import { PREFIX } from "../base_path.ts";
 import { sessionCounts, startSession, waitForLogin, user } from "../session.ts";
 import { t } from "../i18n.ts";
 import { type ErrorCode, translateError } from "./error_codes.ts";
+import type { Reject, UnknownFields } from "./exact.ts";
 import { deniedMessage } from "./forbidden.ts";
-import type { NacosRoute, ResponseOf, Route, Schemas } from "./schema.ts";
+import type { DownloadRoute, InputOf, JsonRoute, LinkRoute, Method, NacosRoute, ResponseOf, Schemas } from "./schema.ts";
 
 type Value = string | number | boolean | undefined;
 
@@ -48,24 +49,46 @@ export function errorMessage(error: unknown): string {
   return error instanceof Error && error.message !== "" ? error.message : String(error);
 }
 
-interface Options {
-  params?: Record<string, Value>;
-  headers?: Record<string, string>;
-  /** JSON body, sent instead of `params`. */
-  json?: unknown;
-  /** File uploaded with `params` as multipart form data. */
-  file?: File;
+interface CommonOptions {
   signal?: AbortSignal | undefined;
   /** Sends the request without naming a user, so that the server does not authenticate it. */
   isAnonymous?: boolean;
 }
 
-type Method = "GET" | "POST" | "PUT" | "DELETE";
+interface NacosOptions extends CommonOptions {
+  /** Sent as a form by a POST or PUT, and otherwise in the query string. */
+  params?: Record<string, Value>;
+  headers?: Record<string, string>;
+  /** File uploaded with `params` as multipart form data. */
+  file?: File;
+}
+
+interface Options extends NacosOptions {
+  /** The value of each `{parameter}` in the route. */
+  path?: Record<string, Value>;
+  json?: unknown;
+}
+
+type NativeOptions<M extends Method, R> = InputOf<M, R> & CommonOptions;
+
+/** The unknown fields of a request. If `R` is a union, also the routes that do not accept the request. */
+type Mismatches<M extends Method, R, Given> = R extends unknown
+  ? [Given] extends [NativeOptions<M, R>]
+    ? UnknownFields<Given, NativeOptions<M, R>>
+    : R
+  : never;
+
+/** The options argument, which is optional if the operation requires no input. */
+type NativeArguments<M extends Method, R, Given> = [Mismatches<M, R, CommonOptions>] extends [never]
+  ? [options?: Given & NoInfer<Reject<Mismatches<M, R, Given>>>]
+  : [options: Given & NoInfer<Reject<Mismatches<M, R, Given>>>];
 
 export const SESSION_PATH = "/quorate/v1/session";
 
-/** The response of the session and login routes. */
-export type SessionInfo = Schemas["Session"];
+export type SessionInfo = ResponseOf<"GET", typeof SESSION_PATH>;
+
+/** Returns the URL path of an API route. A prefix replaces the route's default context path. */
+const apiPath = (route: string): string => (PREFIX === "" ? route : PREFIX + route.replace(/^\/nacos\//, "/"));
 
 function toSearchParams(params: Record<string, Value>): URLSearchParams {
   const sent = new URLSearchParams();
@@ -80,20 +103,22 @@ async function send(method: Method, route: string, options: Options): Promise<Re
   // The server accepts the session cookie only with this header, and only if it belongs to this user.
   const name = options.isAnonymous === true ? undefined : user.peek();
   headers.set("Quorate-Console", toSearchParams({ prefix: PREFIX, user: name }).toString());
-  let url = apiPath(route);
+  let url = apiPath(route.replace(/\{(\w+)\}/g, (_, key: string) => encodeURIComponent(options.path?.[key] ?? "")));
   let body: BodyInit | null = null;
   const sent = toSearchParams(options.params ?? {});
+  const hasBody = method === "POST" || method === "PUT";
+  // The parameters of a native operation are always in the query string.
+  const isForm = hasBody && !route.startsWith("/quorate/");
+  if (!isForm && sent.size > 0) url += `?${sent.toString()}`;
   if (options.json !== undefined) {
     headers.set("Content-Type", "application/json");
     body = JSON.stringify(options.json);
-  } else if (method === "GET" || method === "DELETE") {
-    if (sent.size > 0) url += `?${sent.toString()}`;
-  } else if (options.file === undefined) {
-    body = sent;
-  } else {
+  } else if (options.file !== undefined) {
     body = new FormData();
     for (const [field, value] of sent) body.set(field, value);
     body.set("file", options.file);
+  } else if (hasBody) {
+    body = isForm ? sent : new URLSearchParams();
   }
   try {
     const signal = options.signal ?? null;
@@ -104,12 +129,11 @@ async function send(method: Method, route: string, options: Options): Promise<Re
   }
 }
 
-interface ResponseBody {
+/** A Nacos response envelope, or any of the error bodies. */
+interface ResponseBody extends Partial<Pick<Schemas["Error"], "error" | "change">> {
   code?: number;
-  message?: string;
+  message?: Schemas["ErrorPage"]["message"];
   data?: unknown;
-  error?: string;
-  change?: number;
 }
 
 function parseJson(text: string): unknown {
@@ -161,6 +185,13 @@ async function sendChecked(method: Method, route: string, options: Options): Pro
 export const getSession = async (): Promise<SessionInfo> =>
   (await (await sendChecked("GET", SESSION_PATH, { isAnonymous: true })).json()) as SessionInfo;
 
+/** Requests the session at the origin's root, without the path prefix or the cookie. */
+export async function getRootSession(signal: AbortSignal): Promise<SessionInfo> {
+  const headers = { "Quorate-Console": "prefix=" };
+  const response = await fetch(SESSION_PATH, { headers, credentials: "omit", redirect: "error", signal });
+  return (await response.json()) as SessionInfo;
+}
+
 /** Adopts the session of a login in another tab, if there is one and `mayAdopt` is set. Otherwise waits for a login. */
 async function renewSession(logins: number, mayAdopt: boolean): Promise<void> {
   const name = mayAdopt ? (await getSession()).user : null;
@@ -175,7 +206,7 @@ async function renewSession(logins: number, mayAdopt: boolean): Promise<void> {
  *
  * @throws {ApiError} if the request fails
  */
-export async function request<M extends Method>(method: M, route: Route<M>, options: Options = {}): Promise<Response> {
+async function request(method: Method, route: string, options: Options = {}): Promise<Response> {
   const originalUser = user.peek();
   const { logouts } = sessionCounts();
   for (let attempt = 0; ; attempt++) {
@@ -193,34 +224,50 @@ export async function request<M extends Method>(method: M, route: Route<M>, opti
 }
 
 /**
- * Sends a request and returns the parsed JSON response.
+ * Calls a native operation and returns the parsed JSON response.
  *
  * @throws {ApiError} if the request fails
  */
-export async function requestJson<M extends Method, Path extends Route<M>>(
+export function requestJson<M extends Method, R extends JsonRoute<M>, Given extends NativeOptions<M, R>>(
   method: M,
-  path: Path,
-  options: Options = {},
-): Promise<ResponseOf<M, Path>> {
-  return parseJson(await (await request(method, path, options)).text()) as ResponseOf<M, Path>;
+  route: R,
+  ...options: NativeArguments<M, R, Given>
+): Promise<ResponseOf<M, R>>;
+export async function requestJson(method: Method, route: string, options?: object): Promise<unknown> {
+  return parseJson(await (await request(method, route, options)).text());
 }
 
 /**
- * Downloads a file.
+ * Downloads a file from a native route.
  *
  * @throws {ApiError} if the request fails
  */
-export async function download(path: Route<"GET">, params: Options["params"] = {}): Promise<Blob> {
-  return (await request("GET", path, { params })).blob();
+export function download<R extends DownloadRoute, Given extends NativeOptions<"GET", R>>(
+  route: R,
+  ...options: NativeArguments<"GET", R, Given>
+): Promise<Blob>;
+export async function download(route: string, options?: object): Promise<Blob> {
+  return (await request("GET", route, options)).blob();
 }
 
+/** Returns the URL path of a route, for a link or an example. */
+export const apiLink = (route: LinkRoute | NacosRoute): string => apiPath(route);
+
 /**
- * Sends a request and returns the `data` field of the Nacos response envelope.
+ * Calls a Nacos-compatible route.
+ *
+ * @throws {ApiError} if the request fails
+ */
+export const requestNacos = (method: Method, route: NacosRoute, options?: NacosOptions): Promise<Response> =>
+  request(method, route, options);
+
+/**
+ * Calls a Nacos-compatible route and returns the `data` field of the response envelope.
  *
  * @throws {ApiError} if the request fails or `code` is not 0
  */
-export async function requestData<T>(method: Method, path: NacosRoute, options: Options = {}): Promise<T> {
-  const body = (await requestJson(method, path, options)) as ResponseBody | undefined;
+export async function requestData<T>(method: Method, route: NacosRoute, options?: NacosOptions): Promise<T> {
+  const body = parseJson(await (await request(method, route, options)).text()) as ResponseBody | undefined;
   if (body?.code !== 0) throw new ApiError(200, body?.code ?? 0, serverText(200, "", body));
   return body.data as T;
 }

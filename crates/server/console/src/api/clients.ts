@@ -1,7 +1,8 @@
 // Client API: the applications that use the cluster, and their problems.
 
 import { requestJson } from "./client.ts";
-import type { QueryOf, Schemas, Sent } from "./schema.ts";
+import type { Exact } from "./exact.ts";
+import type { QueryOf, Schemas } from "./schema.ts";
 
 export type ItemName = Schemas["ItemName"];
 export type Suggestion = Schemas["ItemSuggestion"];
@@ -9,19 +10,24 @@ export type Finding = Schemas["ClientFinding"];
 export type ClientItem = Schemas["ClientItem"];
 export type Client = Schemas["ClientRow"];
 export type Application = NonNullable<ClientList["applications"]>[number];
-export type ClientQuery = Sent<QueryOf<"/quorate/v1/clients">>;
+export type ClientQuery = QueryOf<"/quorate/v1/clients">;
 export type ClientList = Schemas["ClientPage"];
 
 /** Returns whether a finding or the end of a process results from a revoked or expired credential. */
 export const isRevocation = (event: Finding | Client["end"]): boolean =>
   event !== undefined && "cause" in event && event.cause === "permission_revoked";
 
-export const findClients = (params: ClientQuery, signal: AbortSignal): Promise<ClientList> =>
-  requestJson("GET", "/quorate/v1/clients", { params, signal });
+export function findClients<Query extends ClientQuery>(
+  query: Exact<Query, ClientQuery>,
+  signal: AbortSignal,
+): Promise<ClientList> {
+  const params: ClientQuery = query;
+  return requestJson("GET", "/quorate/v1/clients", { params, signal });
+}
 
 /** Returns the closest match for a config or service that does not exist. */
 export async function getSuggestion(item: ItemName, signal: AbortSignal): Promise<Suggestion | null> {
   const { kind, namespace, group, name } = item;
-  const params = { namespace, group, [kind === "config" ? "dataId" : "service"]: name };
+  const params = { namespace, group, ...(kind === "config" ? { dataId: name } : { service: name }) };
   return (await requestJson("GET", "/quorate/v1/suggestion", { params, signal })).suggestion;
 }

@@ -108,7 +108,7 @@ const filterParams = ({ namespace, name, kind, tag, type, unused, sort, isRevers
   unused: unused || undefined,
   sort,
   // The default direction is descending for `time` and ascending otherwise.
-  order: isReversed ? (sort === "time" ? "asc" : "desc") : undefined,
+  order: isReversed ? (sort === "time" ? ("asc" as const) : ("desc" as const)) : undefined,
 });
 
 /** Returns one page of matching configs. `page` is 0-based. */
@@ -179,17 +179,25 @@ export const keyParams = ({ namespace, group, id }: ConfigKey) => ({ namespace, 
 /**
  * A conditional write: publishes `desired`, or deletes if it is `undefined`, provided the config still matches `live`.
  */
-export type ConfigWrite = {
-  key: ConfigKey;
-  live: { md5: string | null } | undefined;
-  desired: ConfigVersion | undefined;
-};
+export type ConfigWrite =
+  | { key: ConfigKey; live: { md5: string | null } | undefined; desired: ConfigVersion }
+  | { key: ConfigKey; live: { md5: string | null }; desired: undefined };
 
-export function toWireChange({ key, live, desired }: ConfigWrite): object {
-  const precondition = live === undefined ? { only: "new" } : { expectedMd5: live.md5 ?? undefined };
-  if (desired === undefined) return { remove: { ...keyParams(key), ...precondition } };
+/** Narrows the type of a config, which Nacos's routes and stored drafts hold as any string. */
+function toWireType(type: string) {
+  if (type === "") return undefined;
+  const known = [...FORMATS, "unset" as const].find((it) => it === type);
+  if (known === undefined) throw new RangeError(`unknown config type "${type}"`);
+  return known;
+}
+
+/** The return type is inferred, because a declared one would hide unknown fields from `requestJson`. */
+export function toWireChange({ key, live, desired }: ConfigWrite) {
+  const expectedMd5 = live?.md5 ?? undefined;
+  if (desired === undefined) return { remove: { ...keyParams(key), expectedMd5 } };
+  const precondition = live === undefined ? { only: "new" as const } : { expectedMd5 };
   const { content, type, description, tags, application, encryptedDataKey, others } = desired;
-  const fields = { content, type: type || undefined, description, tags, app: application, encryptedDataKey, ...others };
+  const fields = { content, type: toWireType(type), description, tags, app: application, encryptedDataKey, ...others };
   return { publish: { ...keyParams(key), ...fields, ...precondition } };
 }
 
@@ -208,7 +216,7 @@ export async function applyChanges(
 ): Promise<number> {
   const json = { changes: parts.map(toWireChange), note: note || undefined, emergency, endFreeze };
   const response = await requestJson("POST", "/quorate/v1/changes", { json });
-  noteOmissions(response);
+  noteOmissions(response.omissions);
   return response.revision;
 }
 
@@ -225,7 +233,7 @@ export async function rollBack(
 ): Promise<number> {
   const json = { ...target, note: note || undefined, emergency };
   const response = await requestJson("POST", "/quorate/v1/changes/rollback", { json });
-  noteOmissions(response);
+  noteOmissions(response.omissions);
   return response.revision;
 }
 
@@ -257,7 +265,6 @@ export async function checkSyntax(
 export async function findUnmatchedRules(key: ConfigKey, content: string, signal: AbortSignal): Promise<string[]> {
   if (key.group !== RULES_GROUP) return [];
   const params = { ...nacosKeyParams(key), content, "dry-run": "true" };
-  const response = await requestJson("POST", PATH, { params, signal });
-  const { warnings = [] } = (response as { data: { warnings?: ContentWarning[] } }).data;
+  const { warnings = [] } = await requestData<{ warnings?: ContentWarning[] }>("POST", PATH, { params, signal });
   return warnings.filter((it) => it.code === "unmatched_rule").map((it) => it.text.replace(/ matches no .*/, ""));
 }

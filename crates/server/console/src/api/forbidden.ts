@@ -2,16 +2,24 @@
 
 import { stage } from "../session.ts";
 import { t } from "../i18n.ts";
+import type { Route } from "./schema.ts";
 
 type RequestFields = Record<string, unknown>;
 
 /** These routes filter their results by permission, so a denial means that the user can read nothing. */
-const LISTS = new Set(["configs", "events", "history", "search", "services"].map((name) => `/quorate/v1/${name}`));
-const ACCESS = "/quorate/v1/access";
+const LISTS = new Set<string>([
+  "/quorate/v1/configs",
+  "/quorate/v1/events",
+  "/quorate/v1/history",
+  "/quorate/v1/search",
+  "/quorate/v1/services",
+] satisfies Route<"GET">[]);
+const ACCESS: Route<"GET"> = "/quorate/v1/access";
+const CLUSTER: Route<"GET"> = "/quorate/v1/cluster";
 const NAMESPACES = "/v3/console/core/namespace";
 
 function clusterResource(path: string): string | undefined {
-  if (path.startsWith("/quorate/v1/cluster")) return "cluster/members";
+  if (path.startsWith(CLUSTER)) return "cluster/members";
   return path === NAMESPACES ? "cluster/namespaces" : undefined;
 }
 

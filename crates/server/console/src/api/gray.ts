@@ -87,7 +87,7 @@ export async function publishGrayRelease({ key, version, target, replaced, note 
       encryptedDataKey: version.encryptedDataKey,
       note: note || undefined,
     };
-    await requestJson("PUT", `${LIST}/release?${new URLSearchParams(keyParams(key)).toString()}`, { json });
+    await requestJson("PUT", `${LIST}/release`, { params: keyParams(key), json });
     return;
   }
   // Without a rule, the route would publish to all clients.

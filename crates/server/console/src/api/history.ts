@@ -15,7 +15,7 @@ export type Operation =
 /** A history entry. */
 export interface Change extends ConfigKey {
   kind: ConfigKind;
-  registryName?: string;
+  registryName?: WireChange["registryName"];
   number: number;
   operation: Operation;
   time: number;

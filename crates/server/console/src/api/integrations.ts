@@ -2,7 +2,8 @@
 
 import { translateServerText } from "../i18n.ts";
 import { requestJson } from "./client.ts";
-import type { ResponseOf, Schemas, Sent } from "./schema.ts";
+import type { Exact, Sent } from "./exact.ts";
+import type { Schemas } from "./schema.ts";
 
 export type Endpoint = Schemas["Endpoint"];
 
@@ -49,8 +50,7 @@ export interface Integrations {
 
 type Kind = keyof Integrations;
 
-const pathOf = <K extends Kind>(kind: K, name: string): `/quorate/v1/${K}/${string}` =>
-  `/quorate/v1/${kind}/${encodeURIComponent(name)}`;
+const WEBHOOK = "/quorate/v1/webhooks/{name}";
 
 export async function getIntegrations(signal?: AbortSignal): Promise<Integrations> {
   const [{ endpoints }, { webhooks }] = await Promise.all([
@@ -62,38 +62,42 @@ export async function getIntegrations(signal?: AbortSignal): Promise<Integration
 
 export type EndpointSettings = Sent<Schemas["EndpointDefinition"]>;
 
-export async function saveEndpoint(name: string, json: EndpointSettings): Promise<void> {
-  await requestJson("PUT", pathOf("endpoints", name), { json });
+export async function saveEndpoint<Settings extends EndpointSettings>(
+  name: string,
+  settings: Exact<Settings, EndpointSettings>,
+): Promise<void> {
+  const json: EndpointSettings = settings;
+  await requestJson("PUT", "/quorate/v1/endpoints/{name}", { path: { name }, json });
 }
 
 /** Returns the signing secret if the server has just generated it. */
 export const saveWebhook = async (
   name: string,
   json: WebhookSettings & { secret: string | undefined },
-): Promise<string | undefined> => ((await requestJson("PUT", pathOf("webhooks", name), { json })) as Webhook).secret;
+): Promise<string | undefined> => (await requestJson("PUT", WEBHOOK, { path: { name }, json })).secret;
 
 export async function deleteIntegration(kind: Kind, name: string): Promise<void> {
-  await requestJson("DELETE", pathOf(kind, name));
+  await requestJson("DELETE", `/quorate/v1/${kind}/{name}`, { path: { name } });
 }
-
-const act = (name: string, action: "resume" | "rotate" | "skip" | "test", json: object = {}): Promise<unknown> =>
-  requestJson("POST", `${pathOf("webhooks", name)}/${action}`, { json });
 
 /** Sends a test event. Returns why it was not delivered, or `undefined` if it was. */
 export async function testWebhook(name: string): Promise<string | undefined> {
-  const { error, cause } = (await act(name, "test")) as ResponseOf<"POST", "/quorate/v1/webhooks/{name}/test">;
+  const { error, cause } = await requestJson("POST", `${WEBHOOK}/test`, { path: { name }, json: {} });
   return error === null ? undefined : explainDeliveryError(error, cause);
 }
 
 /** Generates and returns a new signing secret. */
-export const rotateWebhookSecret = async (name: string): Promise<string> =>
-  ((await act(name, "rotate")) as Required<Webhook>).secret;
+export async function rotateWebhookSecret(name: string): Promise<string> {
+  const { secret } = await requestJson("POST", `${WEBHOOK}/rotate`, { path: { name }, json: {} });
+  if (secret === undefined) throw new TypeError("the response to a rotation has no secret");
+  return secret;
+}
 
 export async function resumeWebhook(name: string): Promise<void> {
-  await act(name, "resume");
+  await requestJson("POST", `${WEBHOOK}/resume`, { path: { name }, json: {} });
 }
 
 /** Skips the next undelivered event, or all of them. */
 export async function skipWebhookEvents(name: string, all: boolean): Promise<void> {
-  await act(name, "skip", { all });
+  await requestJson("POST", `${WEBHOOK}/skip`, { path: { name }, json: { all } });
 }

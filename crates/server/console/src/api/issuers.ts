@@ -1,6 +1,6 @@
 // OIDC login with the authorization code flow. The server exchanges the code and sets the session cookie.
 
-import { type OidcCallback, savePendingLogin } from "../oidc_callback.ts";
+import { type LoginTicket, type OidcCallback, savePendingLogin } from "../oidc_callback.ts";
 import { requestJson } from "./client.ts";
 import { completeLogin } from "./session.ts";
 
@@ -20,7 +20,10 @@ export async function beginOidcLogin(issuer: string): Promise<void> {
 }
 
 /** Sends the authorization code to the server and starts the session. */
-export async function completeOidcLogin({ kept, code, state, iss }: OidcCallback): Promise<void> {
+export async function completeOidcLogin(kept: LoginTicket, { code, state, iss }: OidcCallback): Promise<void> {
   const json = { kept, code, state, iss };
-  completeLogin(await requestJson("POST", `${PATH}/end`, { json, isAnonymous: true }));
+  const session = await requestJson("POST", `${PATH}/end`, { json, isAnonymous: true });
+  // Only a request without the `Quorate-Console` header receives a token.
+  if ("accessToken" in session) throw new TypeError("unexpected response to a console login");
+  completeLogin(session);
 }

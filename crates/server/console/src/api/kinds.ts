@@ -28,7 +28,6 @@ export type Omission = Schemas["Omission"];
 export const lastOmissions = signal<Omission[]>([]);
 
 /** Records the omissions in the response to a write. */
-export function noteOmissions(response: unknown): void {
-  const { omissions = [] } = response as { omissions?: Omission[] };
+export function noteOmissions(omissions: Omission[] = []): void {
   lastOmissions.value = omissions;
 }

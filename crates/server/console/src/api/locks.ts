@@ -8,6 +8,8 @@ const PATH = "/quorate/v1/locks";
 const MAX_LOCKS = 1000;
 
 export type Lock = LockList["locks"][number];
+/** A lock that can be released, because its token is known. */
+export type ReleasableLock = Lock & { token: number };
 export type LockList = Schemas["Locks"];
 
 /** Returns the held locks. A non-empty `name` filters them. */
@@ -17,6 +19,6 @@ export async function listLocks(name: string, signal?: AbortSignal): Promise<Loc
 }
 
 /** Releases a lock. Fails if it has been acquired again, because it then has another token. */
-export async function releaseLock({ name, token }: Lock): Promise<void> {
+export async function releaseLock({ name, token }: ReleasableLock): Promise<void> {
   await requestJson("POST", `${PATH}/release`, { json: { name, token } });
 }

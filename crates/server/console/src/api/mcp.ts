@@ -185,7 +185,8 @@ export async function updateMcpVersion(
   tool?: string,
 ): Promise<void> {
   const json = { namespace, name, version, action, tool, ...policy };
-  checkWritten(await requestJson("POST", "/quorate/v1/mcp/update", { json }));
+  const { rollout } = await requestJson("POST", "/quorate/v1/mcp/update", { json });
+  checkWritten(rollout);
 }
 
 /** Deletes one version, or the server with all its versions. */

@@ -19,7 +19,7 @@ const ROWS = 6;
 
 /** Without a namespace, this list and the following ones cover all namespaces. */
 export function getUnhealthyServices(namespace: string | undefined, signal: AbortSignal) {
-  const params = { namespace, status: "down,degraded", sort: "health", limit: ROWS };
+  const params = { namespace, status: "down,degraded", sort: "health", limit: ROWS } as const;
   return requestJson("GET", "/quorate/v1/services", { params, signal });
 }
 

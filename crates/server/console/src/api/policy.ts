@@ -2,7 +2,8 @@
 
 import { requestJson } from "./client.ts";
 import { type ConfigKey, keyParams, RULES_GROUP } from "./configs.ts";
-import type { Schemas, Sent } from "./schema.ts";
+import type { Sent } from "./exact.ts";
+import type { Schemas } from "./schema.ts";
 
 export type Freeze = NonNullable<PolicyStatus["freeze"]>;
 export type KeyPolicy = NonNullable<PolicyStatus["key"]>;

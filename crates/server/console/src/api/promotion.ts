@@ -21,6 +21,6 @@ export async function planPromotion(
   signal?: AbortSignal,
 ): Promise<Promotion> {
   const json = { source: keyParams(source), target: keyParams(target), selection: { keys }, withContent };
-  const path = `/quorate/v1/configs/promotion?reveal=${reveal === true}` as const;
-  return (await requestJson("POST", path, { json, signal })) as Promotion;
+  const params = { reveal: reveal === true };
+  return await requestJson("POST", "/quorate/v1/configs/promotion", { params, json, signal });
 }

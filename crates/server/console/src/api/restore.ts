@@ -1,7 +1,8 @@
 // Point-in-time restore API. The server reads the old versions itself, so no content passes through the browser.
 
 import { requestJson } from "./client.ts";
-import type { Schemas, Sent } from "./schema.ts";
+import type { Exact, Sent } from "./exact.ts";
+import type { Schemas } from "./schema.ts";
 
 export type RestoreChange = RestorePlan["changes"][number];
 export type RestorePlan = Schemas["RestorePlan"];
@@ -29,12 +30,16 @@ export function splitIntoBatches(changes: RestoreChange[]): RestoreChange[][] {
 type RestoreOptions = Sent<Omit<Schemas["Restore"], "changes">>;
 
 /** Restores one batch atomically, or creates a rollout for it. Fails if a config has changed since the plan. */
-export async function restoreBatch(batch: RestoreChange[], options: RestoreOptions): Promise<Schemas["RestoreResult"]> {
+export async function restoreBatch<Options extends RestoreOptions>(
+  batch: RestoreChange[],
+  options: Exact<Options, RestoreOptions>,
+): Promise<Schemas["RestoreResult"]> {
+  const fields: RestoreOptions = options;
   const changes = batch.map(({ namespace, group, dataId, expectedRevision }) => ({
     namespace,
     group,
     dataId,
     expectedRevision,
   }));
-  return requestJson("POST", "/quorate/v1/restore", { json: { ...options, changes } });
+  return requestJson("POST", "/quorate/v1/restore", { json: { ...fields, changes } });
 }

@@ -9,7 +9,7 @@ import type { Schemas } from "./schema.ts";
 
 export type RolloutState = Rollout["state"];
 export type RolloutAction = Rollout["actions"][number];
-export type StepSelector = Omit<Step, "bakeMs" | "manual">;
+export type StepSelector = Pick<Step, "count" | "percent" | "addresses" | "labels">;
 export type Step = Strategy["steps"][number];
 export type GateType = GateResult["type"];
 export type GateSpec = Omit<Schemas["RolloutGate"], "type"> & { type: GateType };
@@ -66,20 +66,21 @@ export async function listAllRollouts(filter: RolloutFilter, signal?: AbortSigna
   return all;
 }
 
-export const getRollout = async (id: number, signal?: AbortSignal): Promise<Rollout> =>
-  (await requestJson("GET", `${PATH}/${id}`, { signal })) as Rollout;
+export const getRollout = (id: number, signal?: AbortSignal): Promise<Rollout> =>
+  requestJson("GET", `${PATH}/{id}`, { path: { id }, signal });
 
 /** Returns the changes with their contents. With `reveal`, they are not masked and the server writes audit records. */
 export async function getRolloutDiff(id: number, reveal: boolean, signal?: AbortSignal): Promise<RolloutChange[]> {
   const params = { diff: true, reveal: reveal || undefined };
-  return ((await requestJson("GET", `${PATH}/${id}`, { params, signal })) as Rollout).changes;
+  return (await requestJson("GET", `${PATH}/{id}`, { path: { id }, params, signal })).changes;
 }
 
 /** The number of rollouts that this tab has acted on. The server sends the console no events for rollouts. */
 export const rolloutActionCount = createSignal(0);
 
 export async function actOnRollout(id: number, action: RolloutAction, reason = "", skipsSteps = false): Promise<void> {
-  await requestJson("POST", `${PATH}/${id}/${action}`, {
+  await requestJson("POST", `${PATH}/{id}/${action}`, {
+    path: { id },
     json: { reason: reason || undefined, skipSteps: skipsSteps || undefined },
   });
   rolloutActionCount.value += 1;
@@ -109,5 +110,5 @@ export interface RolloutRequest {
 /** Creates a rollout. Repeating a `requestId` returns the rollout that it created. */
 export async function createRollout({ writes, reason, ...same }: RolloutRequest, requestId: string): Promise<Rollout> {
   const json = { ...same, changes: writes.map(toWireChange), reason: reason || undefined, requestId };
-  return (await requestJson("POST", PATH, { json })) as Rollout;
+  return await requestJson("POST", PATH, { json });
 }

@@ -1,6 +1,6 @@
 // API for cluster status, namespaces and the caller's permissions.
 
-import { request, requestJson, requestData } from "./client.ts";
+import { requestJson, requestData, requestNacos } from "./client.ts";
 import type { Schemas } from "./schema.ts";
 
 export type Node = Cluster["members"][number];
@@ -11,7 +11,7 @@ export const getCluster = (signal?: AbortSignal): Promise<Cluster> =>
 
 /** Returns the members' HTTP addresses from the address server list, which needs no permission. */
 export async function getServerAddresses(signal?: AbortSignal): Promise<string[]> {
-  const text = await (await request("GET", "/nacos/serverlist", { signal })).text();
+  const text = await (await requestNacos("GET", "/nacos/serverlist", { signal })).text();
   return text.split("\n").filter(Boolean);
 }
 
@@ -95,13 +95,13 @@ export type ResourceKey = { namespace: string } & (
   { group: string; id: string } | { group: string; name: string } | { ai: string }
 );
 
-function resourceParams(key: ResourceKey): Record<string, string> {
+function resourceParams(key: ResourceKey) {
   if ("ai" in key) return key;
   const { namespace, group } = key;
   return { namespace, group, ...("id" in key ? { dataId: key.id } : { service: key.name }) };
 }
 
 export async function getMe(resource?: ResourceKey, signal?: AbortSignal): Promise<Me> {
-  const params = resource === undefined ? {} : resourceParams(resource);
+  const params = resource && resourceParams(resource);
   return await requestJson("GET", "/quorate/v1/me", { params, signal });
 }

@@ -2,7 +2,9 @@
 
 import { requestJson } from "./client.ts";
 import { type Page, MAX_PAGE_SIZE } from "./configs.ts";
-import type { Schemas, Sent } from "./schema.ts";
+import type { Sent } from "./exact.ts";
+import { withoutEmpty } from "./params.ts";
+import type { Schemas } from "./schema.ts";
 
 export interface ServiceKey {
   namespace: string;
@@ -35,9 +37,6 @@ export interface ServiceFilter extends InstanceFilter {
 const PATH = "/quorate/v1/services";
 
 const keyParams = ({ namespace, group, name }: ServiceKey) => ({ namespace, group, service: name });
-
-const withoutEmpty = (filter: ServiceFilter): Record<string, string> =>
-  Object.fromEntries(Object.entries(filter).filter(([, value]) => value));
 
 /** Returns one page of matching services. `page` is 0-based. */
 export async function findServices(

@@ -7,7 +7,15 @@ import { isFromContextRoot } from "../bookmarks.ts";
 import { hasCallback } from "../oidc_callback.ts";
 import { endSession, hideSession, sessionCounts, stage, startSession, user } from "../session.ts";
 import { changeAccess } from "./access.ts";
-import { getSession, requestData, requestJson, SESSION_PATH, type SessionInfo } from "./client.ts";
+import {
+  getRootSession,
+  getSession,
+  requestData,
+  requestJson,
+  requestNacos,
+  SESSION_PATH,
+  type SessionInfo,
+} from "./client.ts";
 
 const PROBE_TIMEOUT_MS = 2000;
 
@@ -29,28 +37,25 @@ tabs.addEventListener("message", () => void followOtherTab().catch(() => undefin
 /** Returns whether `/console/` on this origin leads to the given cluster. */
 async function isServedAtRoot(cluster: string): Promise<boolean> {
   try {
-    const response = await fetch(SESSION_PATH, {
-      headers: { "Quorate-Console": "prefix=" },
-      credentials: "omit",
-      redirect: "error",
-      signal: AbortSignal.timeout(PROBE_TIMEOUT_MS),
-    });
-    return ((await response.json()) as SessionInfo).cluster === cluster;
+    return (await getRootSession(AbortSignal.timeout(PROBE_TIMEOUT_MS))).cluster === cluster;
   } catch {
     return false;
   }
 }
 
+const getServerState = async (): Promise<{ login_page_enabled: string }> =>
+  (await requestNacos("GET", "/v3/console/server/state")).json();
+
 /** Fetches the auth mode and the current user, and sets `stage`. */
 export async function loadAuthState(): Promise<void> {
-  const [state, session] = await Promise.all([requestJson("GET", "/v3/console/server/state"), getSession()]);
+  const [state, session] = await Promise.all([getServerState(), getSession()]);
   // Prefer `/console/`, because OIDC providers know its redirect URI and it has its own cookie.
   if (isFromContextRoot && PREFIX !== "" && (await isServedAtRoot(session.cluster))) {
     location.replace(`/console/${location.pathname.slice(BASE.length)}${location.search}`);
     return;
   }
   if (stage.value !== "unknown") return;
-  if ((state as { login_page_enabled: string }).login_page_enabled !== "true") stage.value = "open";
+  if (state.login_page_enabled !== "true") stage.value = "open";
   // The login form completes an OIDC login, which replaces any existing session.
   else if (session.user === null || hasCallback()) stage.value = "closed";
   else startSession(session.user);
@@ -60,9 +65,9 @@ export async function loadAuthState(): Promise<void> {
 export const isLogoutIncomplete = signal(false);
 
 /** Starts the session that a login response has set, in all tabs. */
-export function completeLogin(response: unknown): void {
+export function completeLogin(session: SessionInfo): void {
   isLogoutIncomplete.value = false;
-  startSession((response as SessionInfo).user ?? "");
+  startSession(session.user ?? "");
   notifyTabs();
 }
 

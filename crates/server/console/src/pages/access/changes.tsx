@@ -4,6 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 
 import { type Access, type AccessChange, changeAccess } from "../../api/access.ts";
 import { translateAccessWarning } from "../../api/diagnostics.ts";
+import type { Exact } from "../../api/exact.ts";
 import { FormDialog, type FormDialogProps } from "../../components/dialog.tsx";
 import { showToast, showWarning } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
@@ -25,7 +26,11 @@ export const nameError = (name: string): string | undefined =>
   /\s/.test(name) || Array.from(name).length > MAX_NAME_LENGTH ? t("invalidAccessName") : undefined;
 
 /** Applies the changes in order, and shows `message` with the server's warnings. Stops at the first failure. */
-export async function applyChanges(changes: AccessChange[], message: string, onChange: () => void): Promise<void> {
+export async function applyChanges<Changes extends AccessChange[]>(
+  changes: Exact<Changes, AccessChange[]>,
+  message: string,
+  onChange: () => void,
+): Promise<void> {
   const warnings: string[] = [];
   try {
     for (const change of changes) warnings.push(...((await changeAccess(change)).warnings ?? []));

@@ -107,7 +107,7 @@ export function AddProviderDialog({ access, onChange, onClose }: AccessDialogPro
     const issuer = { name, url: url.trim(), audience: audience.trim(), claims, roles };
     const login = { isForLogin, scopes: scopes.split(/\s+/).filter((it) => it !== "") };
     return applyChanges(
-      [{ addIssuer: isForLogin ? { ...issuer, ...login } : issuer }],
+      [{ addIssuer: { ...issuer, ...(isForLogin && login) } }],
       t("providerAdded", { name }),
       onChange,
     );

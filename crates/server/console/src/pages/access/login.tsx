@@ -51,11 +51,10 @@ function Form({ name: initialName }: { name: string }): JSX.Element {
   useEffect(() => {
     if (callback === undefined) return;
     const { kept, state, error: cause } = callback;
-    const expectedState = (kept as { state?: string } | undefined)?.state;
     // Check `state` before showing the provider's error, because a forged link can contain any text.
-    if (expectedState !== state) run(Promise.reject(new Error(t("loginFromOtherTab"))));
+    if (kept?.state !== state) run(Promise.reject(new Error(t("loginFromOtherTab"))));
     else if (cause !== "") run(Promise.reject(new Error(t("errorOidcDenied", { reason: cause }))));
-    else run(completeOidcLogin(callback));
+    else run(completeOidcLogin(kept, callback));
   }, []);
   // Enable the form again if the browser restores the page from its back/forward cache.
   useEffect(() => {

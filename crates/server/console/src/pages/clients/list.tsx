@@ -99,7 +99,7 @@ function SdkCounts({ sdks }: { sdks: Record<string, number> }): JSX.Element {
 }
 
 interface ApplicationsProps {
-  filter: ClientQuery;
+  filter: Pick<ClientQuery, "q" | "sdk" | "namespace">;
   onlyProblems: boolean;
   problems: Query<ProblemReport>;
 }

@@ -3,6 +3,7 @@
 import type { ComponentChildren, JSX } from "preact";
 
 import { type ClientList, type ClientQuery, findClients } from "../../api/clients.ts";
+import type { Exact } from "../../api/exact.ts";
 import { Alert } from "../../components/alert.tsx";
 import { IncompleteResults } from "../../components/incomplete_results.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -13,13 +14,16 @@ export const POLL_INTERVAL_MS = 5000;
 /** The most clients that the server returns with their items. */
 export const PAGE_SIZE = 100;
 
-interface ClientResultsProps {
-  params: ClientQuery;
+interface ClientResultsProps<Params> {
+  params: Exact<Params, ClientQuery>;
   children: (list: ClientList) => ComponentChildren;
 }
 
-export function ClientResults({ params, children }: ClientResultsProps): JSX.Element {
-  const query = useQuery((signal) => findClients(params, signal), [JSON.stringify(params)]);
+export function ClientResults<Params extends ClientQuery>({
+  params,
+  children,
+}: ClientResultsProps<Params>): JSX.Element {
+  const query = useQuery((signal) => findClients<Params>(params, signal), [JSON.stringify(params)]);
   usePolling(POLL_INTERVAL_MS, query);
   return (
     <>

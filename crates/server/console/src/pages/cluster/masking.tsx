@@ -103,8 +103,9 @@ function MaskingForm({
   const save = async () => {
     if (!isChanged) return;
     const content = `${formatJson(rules)}\n`;
-    const desired = isOn ? { ...(live ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" } : undefined;
-    const outcome = await plan.submit([{ key, live, desired }], "").catch((cause: unknown) => {
+    const desired = { ...(live ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
+    const write = turnsOff ? { key, live, desired: undefined } : { key, live, desired };
+    const outcome = await plan.submit([write], "").catch((cause: unknown) => {
       throw isConflict(cause) ? new Error(t("maskingConflict"), { cause }) : cause;
     });
     showOutcome(t("maskingSaved", names), outcome);

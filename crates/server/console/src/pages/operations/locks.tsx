@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { listLocks, type Lock, type LockList, releaseLock } from "../../api/locks.ts";
+import { listLocks, type Lock, type LockList, type ReleasableLock, releaseLock } from "../../api/locks.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { Filters } from "../../components/filters.tsx";
@@ -25,8 +25,8 @@ export function LocksPage(): JSX.Element {
   const search = queryParam("q");
   const query = useQuery((signal) => listLocks(search, signal), [search]);
   usePolling(POLL_INTERVAL_MS, query);
-  const [releasing, setReleasing] = useState<Lock | undefined>(undefined);
-  const release = async (lock: Lock) => {
+  const [releasing, setReleasing] = useState<ReleasableLock | undefined>(undefined);
+  const release = async (lock: ReleasableLock) => {
     await releaseLock(lock).finally(query.refetch);
     showToast(t("lockReleased", { name: lock.name }));
   };
@@ -36,7 +36,7 @@ export function LocksPage(): JSX.Element {
       label: t("lockRelease"),
       isDanger: true,
       isHidden: token === null,
-      onSelect: () => setReleasing(lock),
+      onSelect: () => setReleasing(token === null ? undefined : { ...lock, token }),
     };
     return (
       <tr key={`${kind} ${name}`}>

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { getServerAddresses } from "../../api/server.ts";
-import { apiPath } from "../../base_path.ts";
+import { apiLink } from "../../api/client.ts";
 import { Snippet } from "../../components/copy.tsx";
 import { Card } from "../../components/page.tsx";
 import { useQuery } from "../../hooks/query.ts";
@@ -60,10 +60,10 @@ function examples(members: string[]): Example[] {
       name: "curl",
       file: "Shell",
       lines: [
-        hasLogin && `token=$(curl -sS '${origin}${apiPath("/v3/auth/user/login")}' \\`,
+        hasLogin && `token=$(curl -sS '${origin}${apiLink("/v3/auth/user/login")}' \\`,
         hasLogin && "  --data-urlencode 'username=USERNAME' --data-urlencode 'password=PASSWORD' |",
         hasLogin && String.raw`  sed -E 's/.*"accessToken":"([^"]*)".*/\1/')`,
-        `curl -sS '${origin}${apiPath("/v3/console/cs/config")}' \\`,
+        `curl -sS '${origin}${apiLink("/v3/console/cs/config")}' \\`,
         hasLogin && '  -H "Authorization: Bearer $token" \\',
         `  -d 'namespaceId=${ns}&groupName=DEFAULT_GROUP&dataId=app.yaml&type=yaml' \\`,
         "  --data-urlencode 'content=greeting: hello'",

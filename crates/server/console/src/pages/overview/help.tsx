@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import { apiPath } from "../../base_path.ts";
+import { apiLink } from "../../api/client.ts";
 import { Facts } from "../../components/facts.tsx";
 import { Card, Page } from "../../components/page.tsx";
 import { t } from "../../i18n.ts";
@@ -30,7 +30,7 @@ export function HelpPage(): JSX.Element {
       title={t("help")}
       description={t("helpDescription")}
       actions={
-        <a class="button" href={apiPath("/quorate/v1/openapi.json")} target="_blank" rel="noreferrer">
+        <a class="button" href={apiLink("/quorate/v1/openapi.json")} target="_blank" rel="noreferrer">
           {t("helpOpenApi")}
         </a>
       }

@@ -38,7 +38,7 @@ export const EVENT_TYPES = [
 export type WebhookSettings = Pick<Webhook, "endpoint" | "format" | "types" | "namespace" | "group" | "dataId">;
 export type DeliveryCause = Schemas["DeliveryCause"];
 
-export const explainDeliveryError = (error: string, cause: DeliveryCause | undefined): string =>
+export const explainDeliveryError = (error: string, cause: DeliveryCause | null | undefined): string =>
   translateServerText(error, `webhookError_${cause?.code}`, { response: cause?.response ?? "" });
 
 export type Webhook = Schemas["Webhook"];

@@ -387,12 +387,13 @@ async fn slow_first_election_raises_no_alarm() {
 }
 
 /// When the paused leader resumes, the term is unchanged and there is no election. The follower
-/// must recognize the leader from its next message.
+/// must recognize the leader from the first message that reports a quorum again. A write can reach
+/// the follower up to one heartbeat before that message.
 #[tokio::test]
 async fn follower_recognizes_resumed_leader_on_first_contact() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let (follower, key) = ((leader + 1) % 3, Key::new("back"));
+    let follower = (leader + 1) % 3;
     cluster.node((leader + 2) % 3).kill();
     cluster.nodes()[leader].signal("STOP");
     let state = async || cluster.client(follower).state().await.unwrap();
@@ -402,9 +403,9 @@ async fn follower_recognizes_resumed_leader_on_first_contact() {
     })
     .await;
     cluster.nodes()[leader].signal("CONT");
-    wait_until("a write that has reached the follower", READY_TIMEOUT, async || {
-        drop(cluster.client(leader).publish(&key, "1").await);
-        cluster.client(follower).read(&key).await
+    wait_until("contact with a leader that has a quorum", READY_TIMEOUT, async || {
+        let age = cluster.client(follower).metric("quorate_leader_contact_age_seconds").await;
+        (age.unwrap() < 1.0).then_some(())
     })
     .await;
     let state = state().await;

@@ -48,11 +48,11 @@ fn node_that_was_just_cut_off_acknowledges_at_most_one_heartbeat() {
 #[test]
 #[ignore = "seeds: simulates pairs of faults with real SDKs"]
 fn subscribers_keep_live_instances_under_two_faults() {
-    check(FIRST_RANDOM_SEED..FIRST_RANDOM_SEED + 6, false);
+    check(FIRST_RANDOM_SEED..FIRST_RANDOM_SEED + 2, false);
 }
 
 #[test]
 #[ignore = "simulation: simulates more pairs of faults with real SDKs"]
 fn subscribers_keep_live_instances_for_extended_seeds() {
-    check(FIRST_RANDOM_SEED + 6..FIRST_RANDOM_SEED + 53, false);
+    check(FIRST_RANDOM_SEED + 2..FIRST_RANDOM_SEED + 53, false);
 }

@@ -35,6 +35,9 @@ pub(super) enum Exception {
     ServedByMinority,
     /// A learner with `ready_without_leader` is cut off, and its client also uses other nodes.
     ReadyWithoutMajority,
+    /// A learner with `ready_without_leader` is cut off and keeps its gRPC client, whose instance the
+    /// other nodes remove.
+    KeptByCutOffLearner,
     /// A gRPC client has given up its connection to a vanished host, which returns before it has sent
     /// its clients away.
     BriefDisconnect,
@@ -164,6 +167,14 @@ impl StaysListed {
         }
     }
 
+    /// Returns the exception for a missing instance on node `index`, if the client is connected to
+    /// another node that is a ready learner behind a partition.
+    fn kept_by_learner(&self, index: usize, facts: &Facts) -> Option<Exception> {
+        let owner = &facts.nodes[self.connected_to.filter(|it| *it != index)?];
+        let is_serving = owner.is_learner && owner.is_ready && owner.list.is_some();
+        (is_serving && owner.is_cut_off).then_some(Exception::KeptByCutOffLearner)
+    }
+
     /// Checks the current lists. Returns the exception that excuses a missing or unhealthy instance.
     pub(super) fn check(&mut self, port: u16, facts: &Facts) -> Result<Option<Exception>, String> {
         self.update_exception(facts);
@@ -192,9 +203,9 @@ impl StaysListed {
         };
         // A node without a majority removes no instance.
         let is_excused = |it: &Exception| match it {
-            Exception::ServedByMinority | Exception::ReadyWithoutMajority => {
-                is_listed || !facts.is_outage
-            }
+            Exception::ServedByMinority
+            | Exception::ReadyWithoutMajority
+            | Exception::KeptByCutOffLearner => is_listed || !facts.is_outage,
             Exception::HiddenHang
             | Exception::SecondHang
             | Exception::UnknownLearner
@@ -202,7 +213,8 @@ impl StaysListed {
             | Exception::BriefDisconnect
             | Exception::PythonReconnectedTwice => true,
         };
-        let Some(exception) = self.exception.filter(is_excused) else {
+        let exception = self.exception.or_else(|| self.kept_by_learner(index, facts));
+        let Some(exception) = exception.filter(is_excused) else {
             let state = if is_listed { "unhealthy" } else { "missing" };
             return Err(format!("is running, but {state} on n{index}"));
         };

@@ -13,6 +13,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_core::content::Md5;
 
 use super::connection_pool::{ConnectionPool, SendError};
+use super::exchange_log;
 use super::raft_state::RaftState;
 
 const CONFIGS: &str = "/nacos/v1/cs/configs";
@@ -394,7 +395,7 @@ impl Client {
         headers: &[(&str, &str)],
         form: impl Into<Bytes>,
     ) -> Result<TestResponse, SendError> {
-        let mut request = Request::builder().method(method).uri(path);
+        let mut request = Request::builder().method(&method).uri(path);
         if headers.iter().all(|(name, _)| *name != "Content-Type") {
             request = request.header("Content-Type", "application/x-www-form-urlencoded");
         }
@@ -404,8 +405,11 @@ impl Client {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(Full::new(form.into())).expect("a valid request");
-        let (parts, body) = self.connections.send(request).await?.into_parts();
+        let sent: Bytes = form.into();
+        let request = request.body(Full::new(sent.clone())).expect("a valid request");
+        let response = self.connections.send(request).await?;
+        exchange_log::record(&method, path, &sent, &response);
+        let (parts, body) = response.into_parts();
         Ok(TestResponse { status: parts.status.as_u16(), headers: parts.headers, body })
     }
 }

@@ -16,6 +16,8 @@ mod cluster;
 mod command;
 #[path = "connection_pool.rs"]
 mod connection_pool;
+#[path = "exchange_log.rs"]
+mod exchange_log;
 #[path = "grpc.rs"]
 mod grpc;
 #[path = "node.rs"]

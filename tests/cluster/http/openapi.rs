@@ -5,10 +5,12 @@ use serde_json::{Value, json};
 
 use crate::auth::fixture::{AuthCluster, PASSWORD, config_path};
 use crate::auth::oidc_login::MockProvider;
-use crate::harness::{Client, Cluster, Key, Options, READY_TIMEOUT, wait_until};
+use crate::harness::{Client, Cluster, Key, Options, READY_TIMEOUT, quorate, wait_until};
 
 const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/openapi.json");
 const PREFIX: &str = "/quorate/v1/";
+/// The value of the path parameter `{name}`.
+const NAME: &str = "chat";
 
 /// A client that panics if a body does not match its schema.
 struct CheckedClient<'a> {
@@ -55,6 +57,7 @@ impl<'a> CheckedClient<'a> {
         let path = format!("{PREFIX}{route}");
         let operation =
             &self.document["paths"][path.split('?').next().unwrap()][method.to_lowercase()];
+        let path = path.replace("{name}", NAME);
         let mut text = String::new();
         if !body.is_null() {
             self.validate(&path, &operation["requestBody"], &body);
@@ -165,6 +168,37 @@ async fn cluster_routes_match_openapi() {
         api.get("cluster").await["members"][1].is_object().then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn backup_encryption_and_webhook_routes_match_openapi() {
+    let home = tempfile::tempdir().unwrap();
+    let folder = home.path().to_str().unwrap();
+    let keys = format!("{folder}/keys");
+    quorate(&["encryption", "keygen", "first", "--out", &keys]).await.expect_success();
+    let options = Options::default().with("--encryption-key-file", keys);
+    let auth =
+        AuthCluster::start_with(1, options.with("--backup-url", format!("file://{folder}"))).await;
+    let api = CheckedClient::new(auth.cluster.client(0), &[("accessToken", auth.token("nacos"))]);
+    api.post("encryption/rotate", json!({"keyId": "first"}), 200).await;
+    api.post("encryption/rotate", json!({"keyId": "missing"}), 409).await;
+    api.post("backups", json!({}), 200).await;
+    let name = api.post("backup?stale=true", Value::Null, 200).await["name"].take();
+    let download = format!("{PREFIX}backup?offset=0&length=4&name={}", name.as_str().unwrap());
+    assert_eq!(api.client.get_with(&download, &api.headers).await.unwrap().body.len(), 4);
+
+    let url = format!("http://{}/missing", api.client.address());
+    let endpoint = json!({"url": url, "namespaces": "*"});
+    assert_eq!(api.call("PUT", "endpoints/{name}", endpoint).await.0, 200);
+    assert_eq!(api.call("PUT", "webhooks/{name}", json!({"endpoint": NAME})).await.0, 200);
+    let publish = json!({"group": "G", "dataId": "a", "content": "1"});
+    api.post("changes", json!({"changes": [{"publish": publish}]}), 200).await;
+    for action in ["test", "rotate", "skip", "resume"] {
+        api.post(&format!("webhooks/{{name}}/{action}"), json!({}), 200).await;
+    }
+    for (kind, status) in [("endpoints", 409), ("webhooks", 200), ("endpoints", 200)] {
+        assert_eq!(api.call("DELETE", &format!("{kind}/{{name}}"), Value::Null).await.0, status);
+    }
 }
 
 #[tokio::test]

@@ -153,7 +153,7 @@ fn openapi_document_is_current() {
     // The binary includes the file, so the indentation is small.
     let mut writer = Serializer::with_formatter(Vec::new(), PrettyFormatter::with_indent(b" "));
     document().serialize(&mut writer).unwrap();
-    let text = String::from_utf8(writer.into_inner()).unwrap() + "\n";
+    let text = String::from_utf8(writer.into_inner()).unwrap();
     super::tests::assert_generated("docs/openapi.json", &text);
 }
 

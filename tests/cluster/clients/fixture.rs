@@ -68,6 +68,15 @@ impl SdkConnection {
         self.request("ConfigBatchListenRequest", &body).await;
     }
 
+    /// Listens without reading first, as SDKs do after a reconnect.
+    pub(super) async fn resume(&mut self, name: &str, content: &str) {
+        let [tenant, group, data_id] = parts(name);
+        let md5 = quorate_core::content::Md5::compute(content.as_bytes()).to_string();
+        let key = json!({"tenant": tenant, "group": group, "dataId": data_id, "md5": md5});
+        let body = json!({"listen": true, "configListenContexts": [key]});
+        assert!(self.request("ConfigBatchListenRequest", &body).await.is_success());
+    }
+
     pub(super) async fn register(&mut self, name: &str) -> GrpcMessage {
         self.instance_request(name, "registerInstance").await
     }

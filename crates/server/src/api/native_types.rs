@@ -14,6 +14,7 @@ pub mod integrations;
 pub mod mcp;
 pub mod policy;
 pub mod promotion;
+pub mod reach;
 pub mod restore;
 pub mod rollout;
 pub mod service;

@@ -100,7 +100,7 @@ async fn report_clients(
     server: &Server,
     params: ClientsParams,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
-    let ClientsParams { address_hash, scope, is_indexed } = params;
+    let ClientsParams { address_hash, scope, is_indexed, has_past_reads } = params;
     let (app, server) = (server.app(), server.clone());
     let is_list = matches!(scope, None | Some(ClientScope::All));
     let report = move || {
@@ -121,6 +121,7 @@ async fn report_clients(
             Some(ClientScope::At(addresses)) if is_indexed => {
                 local::indexed_report(sources, addresses)
             }
+            Some(scope) if has_past_reads => local::report_with_past_reads(sources, scope),
             scope => local::report(sources, scope.as_ref(), address_hash.as_deref()),
         })
     };

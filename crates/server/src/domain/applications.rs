@@ -5,6 +5,7 @@
 //! - [`sdk`], [`frameworks`], [`spelling`]: the names that clients send.
 //! - [`clients`]: the list of clients, and their problems.
 //! - [`usage`]: the readers of configs and the callers of services.
+//! - [`reach`], [`received_keys`]: the applications that a change does not reach, and their keys.
 
 pub(crate) mod application;
 pub mod client_identity;
@@ -14,6 +15,8 @@ mod finding;
 pub(crate) mod frameworks;
 pub(crate) mod item;
 pub(crate) mod model;
+pub mod reach;
+pub mod received_keys;
 pub(crate) mod runs;
 mod sdk;
 mod spelling;

@@ -14,7 +14,7 @@ const NEED_QUORUM: [&str; 4] = ["/configs/rollouts", "/restore/plan", "/rollouts
 /// The parameters that reads require. A resource that does not exist is enough, because its absence
 /// may be stale too.
 const QUERY: &str = "group=G&dataId=a&service=orders&name=orders&text=a&address=127.0.0.1&user=dev\
-    &offset=0&length=1";
+    &offset=0&length=1&client=a";
 
 /// A read of `/quorate/v1`.
 struct NativeRead {
@@ -53,7 +53,7 @@ impl NativeRead {
             ("GET", _) => return String::new(),
             (_, "/configs/check") => json!({"type": "text", "content": "a"}),
             (_, "/configs/promotion") => json!({"source": config, "target": config}),
-            (_, "/configs/readers") => json!({"configs": [config]}),
+            (_, "/configs/readers" | "/changes/reach") => json!({"configs": [config]}),
             (_, "/policy/check") => json!({"content": "{}"}),
             (_, "/restore/plan") => json!({"all": true, "revision": 1}),
             (method, path) => panic!("add a request body for {method} {path}"),

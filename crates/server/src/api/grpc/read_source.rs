@@ -3,6 +3,7 @@
 use quorate_core::naming::ServiceKey;
 
 use super::handler_context::RequestContext;
+use crate::domain::applications::application::chosen_name;
 use crate::domain::applications::usage::{ReadProtocol, ReadSource};
 use crate::domain::discovery::services;
 
@@ -10,8 +11,10 @@ use crate::domain::discovery::services;
 pub(super) fn identify(context: RequestContext<'_>) -> ReadSource<'_> {
     let setup = context.connection.setup();
     let address = setup.map(|setup| setup.client_ip.as_str());
+    let application = chosen_name(context.connection.application()).unwrap_or_default();
     ReadSource {
-        application: context.connection.application().unwrap_or_default(),
+        application,
+        connection: if application.is_empty() { &context.connection.id } else { "" },
         user: context.caller.user().unwrap_or_default(),
         sdk: setup.map_or("", |setup| &setup.version),
         ..ReadSource::new(ReadProtocol::Grpc, address, context.connection.peer.ip())

@@ -4,12 +4,16 @@
 //!    requests. [`activity`] retains them after a channel has closed.
 //! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
+//!
+//! [`holdings`] adds the [`past_reads`] of the usage records to what the processes hold.
 
 pub(crate) mod activity;
 pub(crate) mod address_index;
 pub(crate) mod facts;
+pub(crate) mod holdings;
 pub(crate) mod join;
 pub(crate) mod local;
+mod past_reads;
 pub(crate) mod process;
 pub(crate) mod report;
 mod report_builder;
@@ -161,7 +165,7 @@ pub(crate) async fn search(
         addresses.iter().map(|it| ip::canonical(it).into_owned()).collect();
     let scope = Some(ClientScope::At(addresses.clone()));
     let is_indexed = method != ProcessSearch::Complete;
-    let params = ClientsParams { address_hash: None, scope, is_indexed };
+    let params = ClientsParams { scope, is_indexed, ..ClientsParams::default() };
     let (reports, silent_nodes) = query_reports(node, params, Some(deadline)).await;
     let (node, responding_nodes) = (node.clone(), reports.len());
     let observed_since_ms = reports.iter().map(|it| it.started_ms).max().unwrap_or_default();
@@ -199,7 +203,7 @@ pub(crate) async fn reports(
     address_hash: Option<String>,
     deadline: Option<Instant>,
 ) -> (Vec<NodeClients>, usize) {
-    let params = ClientsParams { address_hash, scope: Some(scope), is_indexed: false };
+    let params = ClientsParams { address_hash, scope: Some(scope), ..ClientsParams::default() };
     query_reports(node, params, deadline).await
 }
 

@@ -74,6 +74,12 @@ impl Usage {
         self.http_reads.lock().get(&address.to_owned()).cloned().unwrap_or_default()
     }
 
+    /// Returns the addresses that have read a config, and whether a limit has left some out.
+    pub(crate) fn reader_addresses(&self, key: &GroupKey) -> (Vec<String>, bool) {
+        let record = self.configs.get(key);
+        (record.reads().map(|read| read.client.address.clone()).collect(), record.is_cut)
+    }
+
     /// Records a client's request for the instances of a service.
     pub(crate) fn record_query(
         &self,

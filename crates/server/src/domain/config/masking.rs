@@ -7,6 +7,7 @@
 //!
 //! Content passes through [`crate::document`], [`detection`] and [`view`], in that order.
 
+pub(crate) mod definitions;
 pub(crate) mod detection;
 pub(crate) mod embedded;
 mod names;
@@ -208,7 +209,7 @@ pub(crate) struct RevealAuditor<'a> {
 
 impl RevealAuditor<'_> {
     /// Records that stored content is shown, if the config is normally masked.
-    pub(super) fn record(&self, state: &State, key: &GroupKey) {
+    pub(in crate::domain) fn record(&self, state: &State, key: &GroupKey) {
         if is_masked(state, key) {
             self.record_always(key);
         }

@@ -125,7 +125,7 @@ pub(crate) struct ClientsAtAddressParams {
 }
 
 /// The parameters of [`PeerQuery::Clients`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClientsParams {
     /// Limits the report to the clients whose address has this hash.
     pub(crate) address_hash: Option<String>,
@@ -133,6 +133,9 @@ pub(crate) struct ClientsParams {
     /// Whether a report of [`ClientScope::At`] may omit what no index finds. Release 0.5 ignores it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_indexed: bool,
+    /// Whether to add the config reads of the usage records. Release 0.6 ignores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_past_reads: bool,
 }
 
 /// The parameters of [`PeerQuery::ClientMetrics`].

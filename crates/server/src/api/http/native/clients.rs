@@ -1,5 +1,6 @@
 //! Lists and diagnoses clients, and suggests the item that a misspelled name refers to.
 
+pub(crate) mod reach;
 pub(crate) mod usage;
 
 use crate::api::http::native::pipeline::reply::{Json, NativeResult};

@@ -10,7 +10,7 @@ use crate::api::http::native::access::local_only::require_permitted_or_local;
 use crate::api::http::native::access::{self, audit, me, oidc_login, session};
 use crate::api::http::native::ai::{agent_endpoints, mcp};
 use crate::api::http::native::changes::{self, restore, rollback};
-use crate::api::http::native::clients::{self, usage};
+use crate::api::http::native::clients::{self, reach, usage};
 use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
 };
@@ -52,8 +52,10 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/backups" Native call!(scheduled_backups::report, CLUSTER), read(Area::Backup);
     POST Root "/quorate/v1/backups" Native call!(scheduled_backups::run_now, CLUSTER), write(Area::Backup);
     POST Root "/quorate/v1/changes" Native call!(changes::apply, CHANGE), WRITE;
+    POST Root "/quorate/v1/changes/reach" Native call!(reach::of_change, QUERY), MASKED_LIST;
     POST Root "/quorate/v1/changes/rollback" Native call!(rollback::apply, CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call!(clients::list, QUERY), LIST;
+    GET Root "/quorate/v1/clients/keys" Native call!(reach::keys, QUERY), LIST;
     GET Root "/quorate/v1/cluster" Native call!(cluster::status, CLUSTER_STATUS), read(Area::Members);
     POST Root "/quorate/v1/cluster/change" Native call!(cluster::change, CLUSTER_CHANGE), write(Area::Members);
     POST Root "/quorate/v1/cluster/check" Native call!(cluster::check, CLUSTER), write(Area::Operations);

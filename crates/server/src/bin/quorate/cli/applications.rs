@@ -2,6 +2,9 @@
 //!
 //! - [`clients`]: `quorate client`.
 //! - [`usage`]: the readers of a configuration and the callers of a service.
+//! - [`keys`], [`reach`]: the keys of a client, and the notes on a change.
 
 pub(super) mod clients;
+mod keys;
+pub(super) mod reach;
 pub(super) mod usage;

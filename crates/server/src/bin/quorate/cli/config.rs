@@ -26,6 +26,7 @@ use anyhow::{Result, anyhow, bail};
 use quorate::api::native_types::config::{
     ChangesResult, ConfigListenerPage, ConfigSummary, MatchList, SearchMatch,
 };
+use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
 use serde_json::{Value, json};
@@ -335,6 +336,7 @@ async fn delete(
     usage::note_use(ctx, &names).await;
     let listed: Vec<_> = names.iter().map(ResourceName::to_string).collect();
     if is_dry_run {
+        ctx.note_planned(&changes).await;
         let text = format!("dry run: would delete {}\n", listed.join(", "));
         return Ok(ctx.format_result(&serde_json::json!({"removed": listed}), text).into());
     }
@@ -347,6 +349,7 @@ async fn delete(
     }
     let response = ctx.commit_changes(&changes, rollout.wait).await?;
     omissions::warn(&response.omissions);
+    ctx.note_written(response.revision, rollout.wait).await;
     let revision = plain_text(&response.revision);
     // `config revert` changes only the selected namespace, which a profile may set.
     for namespace in names.iter().map(|name| &name.namespace).collect::<BTreeSet<_>>() {
@@ -398,8 +401,9 @@ async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> 
     if response.total == 0 || response.is_missing {
         seen_namespaces::note(&name.namespace);
     }
+    let reach = ctx.note_reach(ReachRequest::Configs(vec![name.into()])).await;
     if ctx.is_json {
-        return Ok(pretty_json(&response));
+        return Ok(pretty_json(&response.with_fields(serde_json::json!({"reach": reach}))));
     }
     let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
     for it in &response.clients {

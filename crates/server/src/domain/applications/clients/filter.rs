@@ -6,7 +6,7 @@ use crate::domain::applications::finding::ClientFinding;
 use crate::domain::applications::model::report::{HASH_CHARS, short_hash};
 
 /// Criteria that must all hold. An empty string matches every client.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ClientFilter {
     /// A complete ID, address, application name or user.
     pub(crate) client: String,

@@ -6,6 +6,7 @@ use quorate_core::ip;
 use quorate_core::key::GroupKey;
 
 use super::facts::{ChannelFacts, ChannelHistory};
+use super::past_reads;
 use super::report::{NodeClients, short_hash};
 use super::report_builder::ReportBuilder;
 use super::sources::ClientSources;
@@ -73,6 +74,27 @@ pub(crate) fn report(
         all.extend(limited.map(|channel| ChannelFacts { channel, ..ChannelFacts::default() }));
     }
     builder.finish(all)
+}
+
+/// Like [`report`], with the config reads of the usage records, however old they are.
+pub(crate) fn report_with_past_reads(
+    sources: ClientSources<'_>,
+    scope: &ClientScope,
+) -> NodeClients {
+    let mut report = report(sources, Some(scope), None);
+    let past_reads = report.past_reads.insert(Vec::new());
+    match scope {
+        ClientScope::At(addresses) => *past_reads = past_reads::select(sources.usage, addresses),
+        ClientScope::UsersOf(keys) => {
+            for key in keys.iter().filter_map(|it| GroupKey::from_record(it).ok()) {
+                let (addresses, is_cut) = sources.usage.reader_addresses(&key);
+                report.addresses.extend(addresses);
+                report.is_cut |= is_cut;
+            }
+        }
+        ClientScope::All | ClientScope::ClosedReaders | ClientScope::Channels(_) => {}
+    }
+    report
 }
 
 /// Returns the addresses at which the process of a channel can be found.

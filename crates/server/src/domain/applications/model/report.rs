@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_core::content::Md5;
+use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 
 use crate::domain::applications::application::RegisteredInstance;
@@ -34,6 +35,34 @@ pub(crate) struct NodeClients {
     pub(crate) now_ms: Option<u64>,
     #[serde(default)]
     pub(crate) started_ms: u64,
+    /// `None` unless the query asks for them, and from release 0.6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) past_reads: Option<Vec<PastReads>>,
+}
+
+/// The configs that one client has read, according to the usage records.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PastReads {
+    pub(super) reader: PastReader,
+    pub(super) reads: Vec<PastRead>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct PastReader {
+    pub(super) client: ClientIdentity,
+    pub(super) is_grpc: bool,
+    /// The [`ClientChannel::id`] of a gRPC client that sends no name.
+    pub(super) connection: Option<u64>,
+    pub(super) services: Vec<ServiceKey>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PastRead {
+    /// The stored form of the config's key.
+    pub(super) config: String,
+    /// `None` if the config did not exist.
+    pub(super) revision: Option<u64>,
+    pub(super) last_ms: u64,
 }
 
 impl NodeClients {
@@ -42,6 +71,9 @@ impl NodeClients {
     pub(super) fn correct_clock(&mut self, sent_ms: u64, received_ms: u64) {
         let Some(theirs) = self.now_ms else { return };
         let ours = theirs.max(sent_ms).min(received_ms);
+        for read in self.past_reads.iter_mut().flatten().flat_map(|it| &mut it.reads) {
+            read.last_ms = read.last_ms.saturating_add(ours).saturating_sub(theirs);
+        }
         for it in &mut self.channels {
             let ends = [&mut it.closed_ms, &mut it.active_ms, &mut it.deregistered_ms]
                 .into_iter()

@@ -331,7 +331,9 @@ impl<'a> ReportBuilder<'a> {
         };
         let (mut configs, mut services) = (Vec::new(), Vec::new());
         let mut add_config = |key: &GroupKey, read: &ClientRead| {
-            configs.extend(sender(read).map(|it| (it, key.clone(), read.clone())));
+            // A connection has its own history of config reads.
+            let sender = Some(read).filter(|it| it.protocol == ReadProtocol::Http).and_then(sender);
+            configs.extend(sender.map(|it| (it, key.clone(), read.clone())));
         };
         if let Some(keys) = only {
             keys.iter().for_each(|key| usage.configs.visit_one(key, since_ms, &mut add_config));

@@ -44,6 +44,7 @@ pub(crate) fn local_readers(
     let describe = |key| {
         let (mut listeners, mut record) = (0, usage.configs.get(key));
         node.watch_index().listeners_of(key, &mut |_, _| listeners += 1);
+        record.keep_connections(1, |_| true);
         record.keep_newest(limit);
         (listeners, record)
     };

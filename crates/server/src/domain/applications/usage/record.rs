@@ -1,5 +1,7 @@
 //! The record of one config or service, and of each client that reads it.
 
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
@@ -60,7 +62,8 @@ pub(crate) struct ReadSource<'a> {
     pub(crate) application: &'a str,
     pub(crate) user: &'a str,
     pub(crate) sdk: &'a str,
-    /// The gRPC connection of a service query, which links it to the client's own registrations.
+    /// The gRPC connection of a service query, or of any read by a client without a name. It links
+    /// the read to the client's own registrations, and tells the applications on one host apart.
     pub(crate) connection: &'a str,
     /// The cluster filter of a service query.
     pub(crate) clusters: &'a str,
@@ -201,6 +204,26 @@ impl UsageRecord {
         let mut times: Vec<_> = self.reads().map(|read| read.last_ms).collect();
         times.sort_unstable_by(|one, other| other.cmp(one));
         times
+    }
+
+    /// Of the selected reads that differ only in their connection, keeps the `count` most recent.
+    /// Returns the bytes freed.
+    pub(super) fn keep_connections(
+        &mut self,
+        count: usize,
+        select: impl Fn(&ClientRead) -> bool,
+    ) -> usize {
+        let mut selected: Vec<_> = self.readers.iter().filter(|(_, read)| select(read)).collect();
+        selected.sort_unstable_by_key(|(_, read)| Reverse(read.last_ms));
+        let mut counts = HashMap::<_, usize>::new();
+        let mut removed = BTreeSet::new();
+        for (fingerprint, read) in selected {
+            let newer = counts.entry((&read.client, read.protocol, &read.services)).or_default();
+            removed.extend((*newer >= count).then_some(*fingerprint));
+            *newer += 1;
+        }
+        let removed = self.readers.extract_if(.., |(fingerprint, _)| removed.contains(fingerprint));
+        removed.map(|(_, read)| read.bytes()).sum()
     }
 
     /// Removes all but the `count` most recent readers, and returns the bytes freed.

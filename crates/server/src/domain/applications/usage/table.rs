@@ -17,6 +17,9 @@ const EXISTING: ShardLimits = ShardLimits { keys: 12_500, reader_bytes: 1 << 20 
 const MISSING: ShardLimits = ShardLimits { keys: 625, reader_bytes: 256 << 10 };
 /// Maximum number of readers of one item.
 const MAX_READERS: usize = 2000;
+/// Maximum number of one client's connections among the readers of a config, so that a frequent job
+/// does not displace other clients.
+const MAX_CONNECTIONS: usize = 32;
 /// The time in which a shard earns the right to add one reader.
 const ADMISSION_MS: u64 = 4;
 /// Maximum time that a shard can save up for a burst of new readers.
@@ -82,6 +85,11 @@ impl<K: Clone + Eq + Hash> UsageShard<K> {
             Some(is_first)
         } else if self.allowance.take(record.readers.len(), now_ms) {
             let read = Box::new(ClientRead::new(source, version, now_ms));
+            if version.is_some() && !read.connection.is_empty() {
+                let is_same = |other: &ClientRead| other.client == read.client;
+                self.reader_bytes -= record.keep_connections(MAX_CONNECTIONS - 1, is_same);
+            }
+            let index = record.readers.partition_point(|(other, _)| *other < fingerprint);
             self.reader_bytes += read.bytes();
             record.readers.insert(index, (fingerprint, read));
             if record.readers.len() > MAX_READERS {
@@ -377,5 +385,28 @@ mod tests {
         assert!(shard.records.len() <= 100 && shard.records.contains_key(&0));
         assert!(shard.evicted_ms < 950);
         assert!((shard.evicted_ms + 1..1000).all(|key| shard.records.contains_key(&key)));
+    }
+
+    #[test]
+    fn connections_of_one_job_do_not_displace_other_readers() {
+        let table = UsageTable::<u32>::default();
+        let md5 = quorate_core::content::Md5::compute(b"a");
+        for run in 0..3000_u64 {
+            let address = if run == 0 { "127.0.0.2" } else { "127.0.0.3" };
+            let connection = &run.to_string();
+            let source = ReadSource::new(ReadProtocol::Grpc, Some(address), [127, 0, 0, 1].into());
+            let version = Some(ReadVersion { revision: 1, md5 });
+            table.record(
+                &1,
+                &ReadSource { connection, ..source },
+                version,
+                (run + 1) * BURST_MS,
+                || true,
+            );
+        }
+        let record = table.get(&1);
+        assert_eq!((record.readers.len(), record.is_cut), (MAX_CONNECTIONS + 1, false));
+        assert!(record.reads().any(|it| it.client.address == "127.0.0.2"));
+        assert_eq!(table.lock(&1).existing.reader_bytes, record.reader_bytes());
     }
 }

@@ -1,7 +1,7 @@
 //! Views and diffs of a config's stored versions: the current one, those in its history, and its
 //! gray releases. The functions block.
 
-use quorate_core::content::ContentType;
+use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::GrayRelease;
@@ -82,10 +82,11 @@ pub struct VersionView {
 }
 
 /// A stored version. Its view has the metadata only.
-struct FoundVersion {
-    content: ContentVersion,
-    md5: String,
-    metadata: VersionView,
+pub(in crate::domain) struct FoundVersion {
+    pub(in crate::domain) content: ContentVersion,
+    pub(in crate::domain) md5: Md5,
+    pub(in crate::domain) gray_release: Option<String>,
+    pub(in crate::domain) metadata: VersionView,
 }
 
 impl FoundVersion {
@@ -105,7 +106,7 @@ impl FoundVersion {
         };
         let content =
             ContentVersion { content: entry.content(), content_type: entry.content_type() };
-        Self { content, md5: entry.md5().to_string(), metadata }
+        Self { content, md5: entry.md5(), gray_release: None, metadata }
     }
 
     /// A gray release has the content type of the formal config.
@@ -127,12 +128,12 @@ impl FoundVersion {
         let is_doubtful = is_formal_newer && content_type == ContentType::Properties;
         let content_type = if is_doubtful { ContentType::Text } else { content_type };
         let content = ContentVersion { content: gray.content.clone(), content_type };
-        Self { content, md5: gray.md5.to_string(), metadata }
+        Self { content, md5: gray.md5, gray_release: Some(gray.name.to_string()), metadata }
     }
 
     fn into_unmasked(self) -> VersionView {
         let content = self.content.text();
-        VersionView { content, md5: Some(self.md5), may_reveal: true, ..self.metadata }
+        VersionView { content, md5: Some(self.md5.to_string()), may_reveal: true, ..self.metadata }
     }
 }
 
@@ -164,6 +165,47 @@ fn find(
     })
 }
 
+/// Returns the stored content of a version. The calling code must have authorized the key.
+pub(in crate::domain) fn content(
+    state: &State,
+    key: &GroupKey,
+    selector: &VersionSelector,
+) -> Result<Option<ContentVersion>, VersionError> {
+    Ok(find(state, key, selector)?.map(|found| found.content))
+}
+
+/// Finds the version that a client has received, by its MD5 or else by the revision that wrote it.
+/// The calling code must have authorized the key.
+pub(in crate::domain) fn received(
+    state: &State,
+    key: &GroupKey,
+    revision: Option<u64>,
+    md5: Option<[u8; 16]>,
+) -> Option<FoundVersion> {
+    /// Maximum size of the history entries that one search reads from the disk.
+    const MAX_READ_BYTES: usize = 16 << 20;
+    if revision.is_none() && md5.is_none() {
+        return None;
+    }
+    let formal = state.config(key);
+    let grays = state.gray_releases(key).into_iter().flat_map(|all| all.iter());
+    let grays = grays.filter(|it| it.is_active()).map(|it| FoundVersion::from_gray(it, formal));
+    let mut entries: Vec<_> = state.config_history(key).collect();
+    if let Some(revision) = revision {
+        // The write that created or replaced the version has stored it.
+        entries.retain(|it| it.revision.0 >= revision);
+        entries.reverse();
+    }
+    let read = |id| find(state, key, &VersionSelector::History(id)).unwrap_or_default();
+    let mut bytes = 0;
+    let earlier = entries.iter().filter_map(|it| read(it.id)).take_while(|it| {
+        bytes += it.content.content.len();
+        bytes <= MAX_READ_BYTES
+    });
+    let mut all = formal.map(FoundVersion::from_formal).into_iter().chain(grays).chain(earlier);
+    all.find(|it| md5.map_or(revision == Some(it.metadata.revision), |md5| md5 == it.md5.0))
+}
+
 /// Returns a version as the caller may see it without revealing secrets.
 pub(crate) fn view(
     QuerySnapshot { state }: &QuerySnapshot,
@@ -182,7 +224,7 @@ pub(crate) fn view(
         is_masked: true,
         hidden: masked.hidden(),
         may_reveal,
-        md5: may_reveal.then_some(found.md5),
+        md5: may_reveal.then(|| found.md5.to_string()),
         ..found.metadata
     })
 }
@@ -208,7 +250,7 @@ pub(crate) struct SelectedVersion<A> {
 
 impl<A> SelectedVersion<A> {
     fn content(&self, state: &State) -> Result<Option<ContentVersion>, VersionError> {
-        Ok(find(state, &self.key, &self.selector)?.map(|found| found.content))
+        content(state, &self.key, &self.selector)
     }
 }
 

@@ -36,6 +36,12 @@ pub(crate) enum ClientCommand {
         /// Client ID, IP address, application name or user
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         client: String,
+        /// List the keys that it has received instead, each with its configuration and value
+        #[arg(long)]
+        keys: bool,
+        /// Show the secrets among the keys, which is recorded in the audit log
+        #[arg(long, requires = "keys")]
+        reveal: bool,
     },
 }
 
@@ -68,7 +74,10 @@ impl ApiCommand for ClientCommand {
     async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List(args) => list(ctx, args).await,
-            Self::Show { client } => show(ctx, &client).await,
+            Self::Show { client, keys: true, reveal } => {
+                super::keys::show(ctx, &client, reveal).await
+            }
+            Self::Show { client, .. } => show(ctx, &client).await,
         }
     }
 }

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
 use quorate::api::native_types::config::{GrayWithContent, HistoryOperation, LabelReleaseRequest};
+use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::form::encoded;
 use quorate_core::content::Md5;
 use quorate_core::model::gray::{BETA, LABELS_PREFIX, TAG_PREFIX};
@@ -26,6 +27,7 @@ use serde_json::{Value, json};
 use self::args::GrayCommand;
 use super::args::content::SourceArgs;
 use super::{NOTES_UNSUPPORTED, history};
+use crate::cli::applications::reach::text_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::{DataEnvelope, check_response, parse_response};
@@ -189,6 +191,8 @@ async fn start(
     }
     let data_key = data_key.as_deref().or(live.encrypted_data_key.as_deref()).unwrap_or_default();
     send_release(ctx, name, &rule, GrayDraft { content: &content, content_type, data_key }).await?;
+    ctx.note_change(ReachRequest::Drafts(vec![text_draft(&name.into(), &content, "")]), false)
+        .await;
     let clients = rule.clients();
     seen_namespaces::note(&name.namespace);
     if live.content().is_none() {

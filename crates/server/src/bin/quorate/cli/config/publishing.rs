@@ -152,6 +152,7 @@ pub(super) async fn submit(
     let name = ResourceName::from(&change.name);
     let verb = if change.expected_md5.is_none() { "created" } else { "updated" };
     let result = ctx.commit_changes(&[change.into()], rollout.wait).await?;
+    ctx.note_written(result.revision, rollout.wait).await;
     Ok(published(ctx, verb, &name, &result).into())
 }
 
@@ -171,6 +172,7 @@ pub(super) async fn preview(
     } else {
         ctx.rejection_reason(change).await?
     };
+    ctx.note_planned(&[change.clone().into()]).await;
     let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
     let clients = pluralize(clients, "client");
     let (is_success, summary) = match rejection {
@@ -207,6 +209,7 @@ pub(super) async fn edit_and_publish(
         .await
         .map_err(|error| draft.with_saved_path(error))?;
     draft.remove();
+    ctx.note_written(result.revision, false).await;
     Ok(published(
         ctx,
         if current.content().is_none() { "created" } else { "updated" },

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use quorate::api::native_types::reach::ReachRequest;
 use quorate::api::native_types::restore::{
     RestorePart, RestorePlanReport, RestoreRequest, RestoreResult, RestoreRow,
 };
@@ -26,6 +27,7 @@ use self::args::ConfigRestoreArgs;
 use self::from_backup::{EarlierVersion, LoadedPlan};
 use super::diff::masked_diff::{LocalSide, StoredSide};
 use super::omissions;
+use crate::cli::applications::reach::{stored_draft, text_draft};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
@@ -44,6 +46,19 @@ struct RestoreOutput<'a> {
     results: &'a [RestoreResult],
     #[serde(rename = "fromEarlierBackup", skip_serializing_if = "<[_]>::is_empty")]
     earlier: &'a [EarlierVersion],
+}
+
+/// Returns the request for the notes on a plan that has not been applied.
+fn drafts(plan: &LoadedPlan) -> ReachRequest {
+    let draft = |RestoreRow { name, change }: &RestoreRow| match plan
+        .versions
+        .get(&ResourceName::from(name))
+        .and_then(|it| it.past.as_ref())
+    {
+        Some(version) => text_draft(name, &version.content, &version.r#type),
+        None => stored_draft(name, change.history_id),
+    };
+    ReachRequest::Drafts(plan.report.changes.iter().map(draft).collect())
 }
 
 impl ConfigRestoreArgs {
@@ -104,7 +119,10 @@ impl ConfigRestoreArgs {
                 String::new()
             }
             None if batches.is_empty() => "no changes\n".to_owned(),
-            None if self.dry_run => format!("dry run: {changes} would be made\n"),
+            None if self.dry_run => {
+                ctx.note_reach(drafts(&plan)).await;
+                format!("dry run: {changes} would be made\n")
+            }
             None => {
                 if !self.yes && std::io::stdin().is_terminal() {
                     let reply = prompt_choice(&format!("Make {changes}? [y/N]"), "ny")?;
@@ -113,6 +131,11 @@ impl ConfigRestoreArgs {
                 results = self.commit(ctx, &plan, &batches, has_open).await?;
                 for warning in results.iter().flat_map(|result| &result.warnings) {
                     print_error(&format!("warning: {warning}"));
+                }
+                if self.request_approval {
+                    ctx.note_change(drafts(&plan), false).await;
+                } else {
+                    ctx.note_written(results.iter().map(|it| it.revision), false).await;
                 }
                 summarize(&changes, &results)
             }

@@ -8,6 +8,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use quorate::api::native_types::config::ChangesResult;
+use quorate::api::native_types::reach::ReachRequest;
 use quorate::domain::config::omissions::STAYS_ACTIVE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,6 +17,7 @@ use self::args::{RollbackArgs, RollbackSelector};
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
 use super::history::{StoredVersion, config_of};
 use super::{explain_note, omissions};
+use crate::cli::applications::reach::stored_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::redelivery;
@@ -97,6 +99,10 @@ impl RollbackArgs {
         } else if self.dry_run {
             check_locks(ctx, &plan).await?;
             warn_about_grays(ctx, &plan).await?;
+            let draft = |RollbackStep { entry, action, .. }: &RollbackStep| {
+                stored_draft(&entry.name, (*action != RollbackAction::Delete).then_some(entry.id))
+            };
+            ctx.note_reach(ReachRequest::Drafts(plan.steps.iter().map(draft).collect())).await;
             let count = pluralize(plan.steps.len(), "configuration");
             format!("{}dry run: {count} would change", preview(ctx, &plan).await?)
         } else {
@@ -106,6 +112,7 @@ impl RollbackArgs {
             }
             result = self.commit(ctx, &plan).await?;
             omissions::warn(&result.omissions);
+            ctx.note_written(result.revision, false).await;
             if !result.restart_addresses.is_empty() {
                 let clients = escape_control_chars(&result.restart_addresses.join(", "));
                 let advice = redelivery::advice(result.redelivery);

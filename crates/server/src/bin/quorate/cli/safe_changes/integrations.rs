@@ -13,8 +13,8 @@ use quorate::codec::shell;
 use quorate::domain::safe_changes::integrations::delivery::TestDelivery;
 use quorate::domain::safe_changes::integrations::endpoint::{EndpointRequest, EndpointSummary};
 use quorate::domain::safe_changes::integrations::webhook_api::{WebhookRequest, WebhookSummary};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::args::{EndpointCommand, EventFilterFlags, ExtraHeaderFlags, NameArg, WebhookCommand};

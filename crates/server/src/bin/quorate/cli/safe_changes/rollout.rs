@@ -7,6 +7,7 @@ mod submit;
 mod wait;
 
 use anyhow::Result;
+use quorate::api::native_types::reach::ReachRequest;
 use quorate::api::native_types::rollout::{RolloutList, RolloutView};
 use quorate::codec::date::iso8601;
 use quorate::domain::safe_changes::rollout::actions::RolloutAction;
@@ -68,6 +69,9 @@ impl ApiCommand for RolloutCommand {
             json!({"reason": note})
         };
         let rollout: Received<RolloutView> = ctx.server.post_json(&path, &body).await?;
+        if action == RolloutAction::Revert {
+            ctx.note_change(ReachRequest::Rollout(id), false).await;
+        }
         let done = if action == RolloutAction::Approve { "approved; " } else { "" };
         let advice = redelivery::advice(rollout.redelivery);
         let text = format!("{done}rollout {id} {}\n{advice}", format::status(&rollout));
@@ -103,6 +107,9 @@ async fn list(ctx: &CommandContext, args: RolloutListArgs) -> Result<String> {
 async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String> {
     let path = format!("{ROLLOUTS_PATH}/{id}?diff=true&reveal={is_revealed}");
     let rollout: Received<RolloutView> = ctx.server.get_json(&path).await?;
+    if !rollout.state.has_ended() {
+        ctx.note_change(ReachRequest::Rollout(id), false).await;
+    }
     let mut text = format::details(&rollout);
     for change in &rollout.changes {
         let (operation, name) =

@@ -2,10 +2,12 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::{ChangesResult, HistoryOperation, HistoryRow};
+use quorate::api::native_types::reach::ReachRequest;
 use serde_json::json;
 
 use super::args::GrayPromoteArgs;
 use super::{Releases, readable_content, stop};
+use crate::cli::applications::reach::text_draft;
 use crate::cli::config::history;
 use crate::client::change_request::{is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
@@ -76,6 +78,9 @@ impl Releases<'_> {
         } else {
             self.refusal(name, &release_name, &live).await?
         };
+        if args.dry_run {
+            ctx.note_reach(ReachRequest::Drafts(vec![text_draft(&name.into(), content, "")])).await;
+        }
         if args.dry_run || refusal.is_some() {
             let title = name.to_string();
             let before = live.side(name, &title);
@@ -101,6 +106,7 @@ impl Releases<'_> {
                 "published {name} to all clients, but could not stop gray release {release_name}"
             )
         })?;
+        ctx.note_written(result.revision, false).await;
         let at = match result.revision {
             None => "; the regular version already had its content".to_owned(),
             Some(revision) => format!(" at revision {revision}"),

@@ -238,6 +238,7 @@ impl ConfigUpload {
         let (mut revisions, mut reported) = (Vec::new(), Vec::new());
         if self.flags.dry_run {
             ctx.warn_about_rules(&plan.changes).await;
+            ctx.note_planned(&plan.changes).await;
             let is_direct = !self.rollout.is_requested() && !self.rollout.abort_rollouts;
             let removals = plan.changes.iter().filter(|it| is_direct && it.as_publish().is_none());
             for reason in removals.filter_map(|change| open.lock_on(&change.name())) {
@@ -261,6 +262,7 @@ impl ConfigUpload {
                 }
             }
         }
+        ctx.note_written(revisions.clone(), self.rollout.wait).await;
         plan.extend_omissions(reported);
         Ok(plan.report(ctx, &revisions))
     }

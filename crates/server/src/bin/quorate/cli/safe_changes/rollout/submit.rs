@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use quorate::api::native_types::reach::ReachRequest;
 use quorate::api::native_types::rollout::RolloutView;
 use serde::Serialize;
 use serde_json::Value;
@@ -176,6 +177,7 @@ impl RolloutFlags {
         let SubmittedRollout { rollout, is_new } = self.send(ctx, changes, false).await?;
         self.print_warnings(&rollout);
         ctx.warn_about_rules(changes).await;
+        ctx.note_change(ReachRequest::Rollout(rollout.id), self.wait).await;
         let verb = if is_new { "created" } else { "attached to" };
         let (id, subject, steps) = (rollout.id, format::subject(&rollout), format::steps(&rollout));
         let created = escape_control_chars(&format!("{verb} rollout {id} of {subject}: {steps}"));

@@ -1,0 +1,151 @@
+//! The config reads that only the usage records know: those over HTTP, and those on a connection
+//! that is gone. A record names a client but no process, so [`assign`] finds the process.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use quorate_core::ip;
+use quorate_core::key::GroupKey;
+
+use super::facts::connection_id;
+use super::process::{ClientProcess, ReportedChannel};
+use super::report::{PastRead, PastReader, PastReads};
+use crate::domain::applications::item::{ClientItemKind, ItemName};
+use crate::domain::applications::sdk;
+use crate::domain::applications::usage::{ReadProtocol, Usage};
+
+/// Returns this node's recorded reads from some addresses. The usage table bounds their size.
+/// Blocking.
+pub(super) fn select(usage: &Usage, addresses: &BTreeSet<String>) -> Vec<PastReads> {
+    let mut all = HashMap::<_, Vec<_>>::new();
+    usage.configs.visit(0, |key, read| {
+        if !addresses.contains(&*ip::canonical(&read.client.address)) {
+            return;
+        }
+        let reader = PastReader {
+            client: read.client.clone(),
+            is_grpc: read.protocol == ReadProtocol::Grpc,
+            connection: Some(&*read.connection).filter(|it| !it.is_empty()).map(connection_id),
+            services: read.services.clone(),
+        };
+        let config = key.as_str().to_owned();
+        let read = PastRead { config, revision: read.revision, last_ms: read.last_ms };
+        all.entry(reader).or_default().push(read);
+    });
+    all.into_iter().map(|(reader, reads)| PastReads { reader, reads }).collect()
+}
+
+impl PastRead {
+    pub(super) fn item(&self) -> Option<ItemName> {
+        GroupKey::from_record(&self.config).ok().map(|key| ItemName::new(&key))
+    }
+}
+
+/// The recorded reads of the running processes.
+#[derive(Default)]
+pub(super) struct AssignedReads<'a> {
+    /// The reads by the index of their process.
+    pub(super) by_process: HashMap<usize, Vec<&'a PastRead>>,
+    /// The configs that one of several clients at an address has read, and none listens to.
+    pub(super) ambiguous: BTreeSet<ItemName>,
+}
+
+/// Finds the running process that made each read. The reads of other clients are left out.
+pub(super) fn assign<'a>(running: &[ClientProcess], all: &'a [PastReads]) -> AssignedReads<'a> {
+    let mut by_address = HashMap::<_, Vec<_>>::new();
+    let mut by_connection = HashMap::new();
+    for (index, process) in running.iter().enumerate() {
+        by_address.entry(&*process.identity.address).or_default().push((index, process));
+        by_connection.extend(process.channels.iter().map(|it| (it.id, (index, it.is_open()))));
+    }
+    let mut assigned = AssignedReads::default();
+    for PastReads { reader, reads } in all {
+        if let Some(&(index, is_open)) = reader.connection.and_then(|it| by_connection.get(&it)) {
+            // An open connection reports its own reads.
+            assigned.by_process.entry(index).or_default().extend(reads.iter().filter(|_| !is_open));
+            continue;
+        }
+        let neighbors = by_address.get(&*ip::canonical(&reader.client.address));
+        let mut by_rank = BTreeMap::<_, Vec<_>>::new();
+        for &(index, process) in neighbors.into_iter().flatten() {
+            if let Some(rank) = rank(process, reader, reads) {
+                by_rank.entry(rank).or_default().push((index, process));
+            }
+        }
+        let Some((_, best)) = by_rank.pop_last() else { continue };
+        // Replicas at one address have one client ID, and read the same configs.
+        if best.iter().map(|(_, it)| it.client_id()).collect::<BTreeSet<_>>().len() > 1 {
+            let listened: BTreeSet<_> = best.iter().flat_map(|(_, it)| listened(it)).collect();
+            let items = reads.iter().filter_map(PastRead::item);
+            assigned.ambiguous.extend(items.filter(|it| !listened.contains(it)));
+            continue;
+        }
+        for (index, process) in best {
+            // An earlier read is that of an earlier run.
+            let first = first_connection(process).filter(|_| reader.is_grpc);
+            let own =
+                reads.iter().filter(|it| first.is_none_or(|first| first.opened_ms <= it.last_ms));
+            assigned.by_process.entry(index).or_default().extend(own);
+        }
+    }
+    assigned
+}
+
+/// Returns the number of read configs that a process listens to, or `None` if a fact shows that the
+/// reader is another program.
+fn rank(process: &ClientProcess, reader: &PastReader, reads: &[PastRead]) -> Option<usize> {
+    // A process that still has its first connection has made all of its gRPC reads there.
+    if reader.is_grpc && first_connection(process).is_some_and(|it| it.is_open())
+        || !process.channels.iter().any(|channel| is_same_client(channel, reader))
+    {
+        return None;
+    }
+    let listened: BTreeSet<_> = listened(process).collect();
+    let shared = reads.iter().filter_map(PastRead::item).filter(|it| listened.contains(it)).count();
+    let is_own = if !reader.client.application.is_empty() {
+        true
+    } else if reader.services.is_empty() {
+        // A process reads the configs that it listens to, unlike a job at the same address.
+        reader.connection.is_none() || shared > 0 || listened.is_empty()
+    } else {
+        let services = process.services();
+        let is_reconnecting = services.is_empty() && shared > 0 && shared == listened.len();
+        is_reconnecting || services.iter().any(|it| reader.services.contains(it))
+    };
+    is_own.then_some(shared)
+}
+
+/// Returns whether a connection, a long poll or an instance can belong to the sender of a read.
+fn is_same_client(channel: &ReportedChannel, reader: &PastReader) -> bool {
+    let own = &channel.identity;
+    let sender = &reader.client;
+    let is_lasting = channel.is_open() || channel.allowed().any(|it| it.1.has_listened());
+    // A connection has no user until its first request.
+    let has_user = own.user == sender.user || own.user.is_empty() && channel.uses.is_empty();
+    let is_same_program = if reader.is_grpc {
+        channel.kind.is_grpc() && own.sdk == sender.sdk && own.application == sender.application
+    } else if !own.application.is_empty() && !sender.application.is_empty() {
+        own.application == sender.application
+    } else {
+        // Java 1.x sends its SDK's version only with naming requests.
+        let language = sdk::language(&sender.sdk);
+        let has_language = !language.is_empty() && language == sdk::language(&own.sdk);
+        !channel.kind.is_grpc() && (own.sdk == sender.sdk || has_language)
+    };
+    is_lasting && has_user && is_same_program
+}
+
+/// Returns the connection on which a process read its configs at its start, if a node still knows it.
+fn first_connection(process: &ClientProcess) -> Option<&ReportedChannel> {
+    let has_configs = |it: &&ReportedChannel| {
+        it.kind.is_grpc() && it.allowed().any(|(item, ..)| item.kind == ClientItemKind::Config)
+    };
+    let oldest = process.channels.iter().filter(has_configs).min_by_key(|it| it.opened_ms)?;
+    let has_read = oldest.allowed().any(|(_, _, since_ms)| since_ms.is_some());
+    (has_read && !oldest.is_resumed).then_some(oldest)
+}
+
+/// Iterates over the existing configs that a process listens to.
+fn listened(process: &ClientProcess) -> impl Iterator<Item = &ItemName> {
+    let uses = process.channels.iter().flat_map(ReportedChannel::allowed);
+    uses.filter(|(_, used, _)| used.has_listened() && used.held.md5.is_some()).map(|it| it.0)
+}

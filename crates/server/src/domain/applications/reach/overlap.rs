@@ -1,0 +1,106 @@
+//! Finds the other definitions of the changed keys among the configs that one process holds.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::time::Instant;
+
+use quorate_core::key::GroupKey;
+use quorate_core::store::State;
+
+use super::notes::OtherDefinition;
+use super::subject::{ChangeSummary, MAX_DEFINITION_BYTES, definition_bytes};
+use crate::domain::applications::model::holdings::{
+    HolderGroup, HoldingGap, HoldingMode, VersionId,
+};
+use crate::domain::config::masking::definitions::KeyDefinition;
+use crate::domain::config::masking::versions;
+
+/// Parses each held version once, however many applications hold it.
+pub(super) struct KeyOverlaps<'a> {
+    state: &'a State,
+    change: &'a ChangeSummary,
+    changed_ids: HashSet<&'a str>,
+    /// Each version's definitions of the keys in `changed_ids`.
+    parsed: HashMap<(&'a GroupKey, VersionId), Result<Vec<KeyDefinition>, HoldingGap>>,
+    bytes: usize,
+    deadline: Instant,
+}
+
+impl<'a> KeyOverlaps<'a> {
+    pub(super) fn new(state: &'a State, change: &'a ChangeSummary, deadline: Instant) -> Self {
+        let ids = change.configs.values().flat_map(|it| it.keys.keys());
+        let changed_ids = ids.map(String::as_str).collect();
+        Self { state, change, changed_ids, parsed: HashMap::new(), bytes: 0, deadline }
+    }
+
+    /// Returns the notes for one application, sorted by key. Blocking.
+    pub(super) fn find(
+        &mut self,
+        groups: &'a [HolderGroup],
+        gaps: &mut BTreeSet<HoldingGap>,
+    ) -> Vec<OtherDefinition> {
+        let change = self.change;
+        let mut found = BTreeMap::new();
+        for group in groups {
+            let mut changed = HashMap::<_, Vec<_>>::new();
+            for (config, own) in
+                group.configs.keys().filter_map(|it| change.configs.get_key_value(it))
+            {
+                for (id, definition) in &own.keys {
+                    changed.entry(id).or_default().push((config, definition));
+                }
+            }
+            for (config, holding) in group.configs.iter().filter(|_| !changed.is_empty()) {
+                // A definition is another one if it is in another config, or the change keeps it.
+                let mut add = |other: &KeyDefinition, is_kept: bool| {
+                    let mut sources = changed.get(&other.id).into_iter().flatten();
+                    if let Some((_, own)) = sources.find(|(source, _)| *source != config || is_kept)
+                    {
+                        let note = note(config, own, other);
+                        found.insert((note.key.clone(), config, note.profile.clone()), note);
+                    }
+                };
+                match change.configs.get(config).filter(|_| holding.mode == HoldingMode::Listens) {
+                    Some(own) => own.after.iter().for_each(|(it, is_kept)| add(it, *is_kept)),
+                    None => match self.parse(config, holding.version) {
+                        Ok(all) => all.iter().for_each(|it| add(it, false)),
+                        Err(gap) => gaps.extend([*gap]),
+                    },
+                }
+            }
+        }
+        found.into_values().collect()
+    }
+
+    fn parse(
+        &mut self,
+        key: &'a GroupKey,
+        version: VersionId,
+    ) -> &Result<Vec<KeyDefinition>, HoldingGap> {
+        self.parsed.entry((key, version)).or_insert_with(|| {
+            if version == VersionId::ABSENT {
+                return Ok(Vec::new());
+            }
+            if self.bytes > MAX_DEFINITION_BYTES || Instant::now() >= self.deadline {
+                return Err(HoldingGap::Limit);
+            }
+            let held = versions::received(self.state, key, version.revision, version.md5);
+            let all = held.and_then(|it| self.change.definitions(self.state, key, &it.content));
+            let mut all = all.ok_or(HoldingGap::UnknownKeys)?;
+            all.retain(|it| self.changed_ids.contains(&*it.id));
+            all.shrink_to_fit();
+            self.bytes += all.iter().map(definition_bytes).sum::<usize>();
+            Ok(all)
+        })
+    }
+}
+
+/// Describes a definition. A name that one config masks is not shown from the other.
+fn note(config: &GroupKey, changed: &KeyDefinition, other: &KeyDefinition) -> OtherDefinition {
+    let masked = [other, changed].into_iter().find(|it| it.is_name_masked);
+    OtherDefinition {
+        config: config.into(),
+        key: masked.unwrap_or(changed).name.clone(),
+        name: masked.unwrap_or(other).name.clone(),
+        profile: other.profile.clone(),
+    }
+}

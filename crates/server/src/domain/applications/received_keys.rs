@@ -1,0 +1,230 @@
+//! Lists the keys that running clients have received, from the versions that they hold.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Instant;
+
+use quorate_core::key::GroupKey;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+
+use super::clients::{self, ClientFilter};
+use super::model::holdings::{
+    self, HolderGroup, HolderSurvey, Holding, HoldingGap, HoldingMode, VersionId,
+};
+use crate::auth::Caller;
+use crate::codec::excerpt::limit_message;
+use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
+use crate::domain::config::masking::view::HiddenReason;
+use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor, versions};
+use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::safe_changes::events::event::EventKey;
+
+const MAX_CLIENTS: usize = 1000;
+const MAX_GROUPS: usize = 20;
+/// The size of the definitions after which no further config is listed.
+const MAX_BYTES: usize = 8 << 20;
+
+/// The keys that running clients have received. The order of the configs and of a key's
+/// definitions says nothing about their precedence.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReceivedKeys {
+    /// Up to 20 groups, sorted by application.
+    pub groups: Vec<ReceiverGroup>,
+    pub incomplete: BTreeSet<HoldingGap>,
+}
+
+/// The clients of one application that hold the same versions.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReceiverGroup {
+    /// The name in the client list, or else the client's address.
+    pub application: String,
+    /// The address of each client.
+    pub addresses: Vec<String>,
+    /// The configs that the caller may read.
+    pub configs: Vec<ReceivedConfig>,
+    /// The keys with several definitions, and then the others, each sorted by name.
+    pub keys: Vec<ReceivedKey>,
+}
+
+/// A version of a config that clients hold.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReceivedConfig {
+    #[serde(flatten)]
+    pub config: EventKey,
+    pub revision: Option<u64>,
+    /// The gray release that had this version. That of a staged rollout is named `rollout`.
+    pub gray_release: Option<String>,
+    pub is_listening: bool,
+    /// Set if only a usage record shows the read, so that the clients may still hold the revision.
+    /// Unix time in milliseconds.
+    pub last_read_ms: Option<u64>,
+    pub content: ReceivedContent,
+    /// The reason for the content `hidden`.
+    pub hidden: Option<HiddenReason>,
+    pub is_masked: bool,
+}
+
+/// What the list of keys has of a config.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub enum ReceivedContent {
+    Listed,
+    /// The format is not YAML, properties, JSON or TOML.
+    NoKeys,
+    /// The keys cannot be shown.
+    Hidden,
+    /// The version is no longer stored.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReceivedKey {
+    /// Whether the key has several definitions. Masking can give different keys the same name.
+    pub is_repeated: bool,
+    pub definitions: Vec<ReceivedDefinition>,
+}
+
+/// One definition of a key.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReceivedDefinition {
+    #[serde(flatten)]
+    pub config: EventKey,
+    /// The key as this config spells it.
+    pub key: String,
+    /// The profile of this definition, or empty.
+    pub profile: String,
+    /// The value as it is written, shortened if it is long. A list has the position of each item.
+    pub value: String,
+}
+
+/// Finds the running processes of the clients that the client list has for `client`.
+pub(crate) async fn find_holders(
+    node: &Node,
+    viewer: &Caller,
+    client: String,
+    namespace: Option<String>,
+) -> HolderSurvey {
+    let filter = ClientFilter { client, namespace, limit: MAX_CLIENTS, ..ClientFilter::default() };
+    let page = clients::list(node, viewer, filter).await;
+    let clients = page.clients.into_iter().map(|it| (it.id, it.address)).collect();
+    let mut survey = holdings::of_clients(node, viewer, clients).await;
+    survey.gaps.extend((page.silent_nodes > 0).then_some(HoldingGap::NoResponse));
+    survey.gaps.extend(page.next.map(|_| HoldingGap::Limit));
+    survey
+}
+
+/// Lists the keys of the holders: masked, or with an auditor as stored. Blocking.
+pub(crate) fn list(
+    QuerySnapshot { state }: &QuerySnapshot,
+    HolderSurvey { mut groups, mut gaps }: HolderSurvey,
+    reveal: Option<&RevealAuditor<'_>>,
+    deadline: Instant,
+) -> ReceivedKeys {
+    for group in &mut groups {
+        group.configs.retain(|_, holding| holding.version != VersionId::ABSENT);
+    }
+    groups.retain(|group| !group.configs.is_empty());
+    gaps.extend((groups.len() > MAX_GROUPS).then_some(HoldingGap::Limit));
+    let mut bytes = 0;
+    let mut listed = Vec::new();
+    for HolderGroup { application, addresses, configs, last_reads } in
+        groups.into_iter().take(MAX_GROUPS)
+    {
+        let mut received = Vec::new();
+        let mut all = Vec::new();
+        for (key, holding) in &configs {
+            if bytes > MAX_BYTES || Instant::now() >= deadline {
+                gaps.insert(HoldingGap::Limit);
+                break;
+            }
+            let (config, definitions) = read(state, key, *holding, reveal);
+            received.push(ReceivedConfig { last_read_ms: last_reads.get(key).copied(), ..config });
+            for it in definitions {
+                let texts = [key.as_str(), &it.name, &it.profile, &it.value];
+                bytes +=
+                    size_of::<ReceivedDefinition>() + texts.map(str::len).iter().sum::<usize>();
+                all.push((key, it));
+            }
+        }
+        listed.push(ReceiverGroup {
+            application,
+            addresses,
+            configs: received,
+            keys: by_key(&all),
+        });
+    }
+    ReceivedKeys { groups: listed, incomplete: gaps }
+}
+
+/// Reads a held version of a config that the caller may read.
+fn read(
+    state: &State,
+    key: &GroupKey,
+    Holding { mode, version }: Holding,
+    reveal: Option<&RevealAuditor<'_>>,
+) -> (ReceivedConfig, Vec<KeyDefinition>) {
+    let mut config = ReceivedConfig {
+        config: key.into(),
+        revision: version.revision,
+        is_listening: mode == HoldingMode::Listens,
+        ..ReceivedConfig::default()
+    };
+    let Some(found) = versions::received(state, key, version.revision, version.md5) else {
+        return (config, Vec::new());
+    };
+    let masking = if let Some(auditor) = reveal {
+        auditor.record(state, key);
+        None
+    } else {
+        NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
+    };
+    let parsed = definitions(key.data_id(), &found.content, masking.as_ref());
+    config.revision.get_or_insert(found.metadata.revision);
+    config.gray_release = found.gray_release;
+    config.is_masked = masking.is_some();
+    config.hidden = parsed.as_ref().err().copied();
+    config.content = match &parsed {
+        Ok(Some(_)) => ReceivedContent::Listed,
+        Ok(None) => ReceivedContent::NoKeys,
+        Err(_) => ReceivedContent::Hidden,
+    };
+    (config, parsed.unwrap_or_default().unwrap_or_default())
+}
+
+fn by_key(all: &[(&GroupKey, KeyDefinition)]) -> Vec<ReceivedKey> {
+    // Group and count by the names that are shown, so that neither tells a masked one.
+    let mut counts = HashMap::<_, usize>::new();
+    let mut keys = BTreeMap::<_, ReceivedKey>::new();
+    for (config, it) in all {
+        let count = counts.entry((&it.id, it.is_name_masked)).or_default();
+        *count += 1;
+        let key = keys.entry(key_id(&it.name)).or_default();
+        key.is_repeated |= *count > 1;
+        let definition = ReceivedDefinition {
+            config: (*config).into(),
+            key: it.name.clone(),
+            profile: it.profile.clone(),
+            value: limit_message(&it.value).into_owned(),
+        };
+        if key.definitions.last() != Some(&definition) {
+            key.definitions.push(definition);
+        }
+    }
+    let mut keys: Vec<_> = keys.into_values().collect();
+    keys.sort_by_key(|it| !it.is_repeated);
+    keys
+}

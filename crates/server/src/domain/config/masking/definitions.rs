@@ -1,0 +1,164 @@
+//! The keys that a config defines, with their names and values as its view shows them.
+
+use quorate_core::content::Md5;
+
+use super::view::{HiddenReason, MaskedView, PLACEHOLDER};
+use super::{ConfigMasking, ContentVersion};
+use crate::document::error::UnreadableContent;
+use crate::document::flat::FlatContent;
+use crate::document::format::DocumentFormat;
+use crate::document::keys::{KeyedText, KeyedValue};
+use crate::document::readers;
+
+/// The definition of one leaf key. A list is one value.
+#[derive(Clone)]
+pub(crate) struct KeyDefinition {
+    /// The name in a form that is equal for all spellings and formats. It is not masked, so use it
+    /// only to compare, and only for a caller with read permission. The same goes for `digest`.
+    pub(crate) id: String,
+    /// A hash of the value and the profile.
+    pub(crate) digest: Md5,
+    pub(crate) name: String,
+    /// Whether masking has hidden a part of `name`.
+    pub(crate) is_name_masked: bool,
+    /// The condition that activates the key's document, or "".
+    pub(crate) profile: String,
+    pub(crate) value: String,
+}
+
+/// Returns a name in the form of [`KeyDefinition::id`]. Spring also flattens JSON into properties.
+pub(crate) fn key_id(name: &str) -> String {
+    DocumentFormat::Yaml.bound_name(name)
+}
+
+/// Returns the definitions in the order of the text, or `None` for a format without keys. Runs the
+/// parser on the calling thread.
+///
+/// # Errors
+/// The reason that no key can be shown.
+pub(crate) fn definitions(
+    data_id: &str,
+    version: &ContentVersion,
+    masking: Option<&ConfigMasking>,
+) -> Result<Option<Vec<KeyDefinition>>, HiddenReason> {
+    let format = DocumentFormat::of(data_id, version.content_type);
+    if !format.is_some_and(DocumentFormat::has_keys) {
+        return Ok(None);
+    }
+    let view = masking.map(|it| it.view(data_id, version));
+    if let Some(reason) = view.as_ref().and_then(MaskedView::hidden) {
+        return Err(reason);
+    }
+    read(format, version, view.as_ref()).map(Some).map_err(|error| match error {
+        UnreadableContent::Malformed => HiddenReason::Unparsable,
+        UnreadableContent::TooLarge => HiddenReason::TooLarge,
+    })
+}
+
+fn read(
+    format: Option<DocumentFormat>,
+    version: &ContentVersion,
+    view: Option<&MaskedView>,
+) -> Result<Vec<KeyDefinition>, UnreadableContent> {
+    let tree = readers::tree(format, &version.content)?;
+    let flat = FlatContent::new(&tree)?;
+    let keyed = KeyedText::new(&flat, &version.text())?;
+    let (activations, values): (Vec<_>, Vec<_>) =
+        keyed.in_order().into_iter().partition(|(key, _)| key.is_activation());
+    // A profile is a value too, which a rule can mask.
+    let mut profiles = activations.iter().flat_map(|(_, value)| &value.parts);
+    let has_secret_profile = profiles
+        .any(|it| view.is_some_and(|view| view.line(it.index).is_none_or(|it| it.is_secret)));
+    let mut all = Vec::new();
+    for (key, value) in values {
+        let mut definition =
+            describe(&flat, view, &key.profile, value).ok_or(UnreadableContent::Malformed)?;
+        if has_secret_profile && !key.profile.is_empty() {
+            PLACEHOLDER.clone_into(&mut definition.profile);
+        }
+        all.push(definition);
+    }
+    Ok(all)
+}
+
+fn describe(
+    flat: &FlatContent<'_>,
+    view: Option<&MaskedView>,
+    profile: &str,
+    value: &KeyedValue,
+) -> Option<KeyDefinition> {
+    let first = value.parts.first()?;
+    let key = first.path.get(..first.key_bytes)?;
+    let mut name = key;
+    let mut items = Vec::new();
+    for part in &value.parts {
+        let (path, shown) = match view {
+            Some(view) => view.line(part.index).map(|line| (line.path, line.shown))?,
+            None => (&*part.path, &*flat.values.get(part.index)?.scalar.written),
+        };
+        let position = path.strip_prefix(key).unwrap_or_else(|| {
+            name = path;
+            ""
+        });
+        items.push(if position.is_empty() {
+            shown.to_owned()
+        } else {
+            format!("{position} = {shown}")
+        });
+    }
+    // A secret collection is shown once.
+    items.dedup();
+    Some(KeyDefinition {
+        id: key_id(key),
+        digest: Md5::compute(format!("{:?}", (profile, value.scalars())).as_bytes()),
+        name: name.to_owned(),
+        is_name_masked: name != key,
+        profile: profile.to_owned(),
+        value: items.join(", "),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::content::ContentType;
+
+    use super::*;
+
+    fn parse(data_id: &str, text: &str, masking: Option<&ConfigMasking>) -> Vec<KeyDefinition> {
+        let content = text.to_owned().into();
+        let version = ContentVersion { content, content_type: ContentType::Text };
+        definitions(data_id, &version, masking).unwrap().unwrap()
+    }
+
+    #[test]
+    fn key_has_one_id_in_every_spelling_and_format() {
+        for (data_id, text) in [
+            ("a.yaml", "\u{feff}db:\r\n    pool:\r\n        max-size: 5\r\n"),
+            ("a.yml", "db.pool: {maxSize: [5, 6]}"),
+            ("a.properties", "db.pool.max_size[0]=5\ndb.pool.max_size[1]=6"),
+            ("a.json", r#"{"db.pool": {"MaxSize": 5}}"#),
+            ("a.toml", "[db.pool]\nmax-size = 5"),
+        ] {
+            let ids: Vec<_> = parse(data_id, text, None).into_iter().map(|it| it.id).collect();
+            assert_eq!(ids, ["db.pool.maxsize"], "{data_id}");
+        }
+    }
+
+    #[test]
+    fn masked_definitions_show_only_what_the_view_shows() {
+        let text = "password: {Zq7: 1, b: Zq7}\nusers: [{name: a, token: Zq7}]\nurl: mysql://u:Zq7@h\n\
+                    ---\nspring.config.activate.on-profile: prod\nport: 1\n";
+        let all = parse("a.yaml", text, Some(&ConfigMasking::built_in()));
+        let lines = all.iter().map(|it| format!("{}@{}: {}", it.name, it.profile, it.value));
+        assert_eq!(
+            lines.map(|it| it.replace(PLACEHOLDER, "*")).collect::<Vec<_>>(),
+            [
+                "password@: *",
+                "password@: *",
+                "users@: [0].name = a, [0].token = *",
+                "url@: mysql://*@h",
+                "port@prod: 1"
+            ]
+        );
+    }
+}

@@ -30,6 +30,7 @@ mod service_discovery_apps;
 mod spring;
 mod spring_loaders;
 mod spring_profiles;
+mod spring_reach;
 mod webhooks;
 
 use std::net::SocketAddr;

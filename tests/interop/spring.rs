@@ -38,7 +38,7 @@ fn readme_properties(servers: &str) -> String {
 }
 
 /// A running application. Dropping it kills the process.
-struct SpringApp {
+pub(super) struct SpringApp {
     client: Client,
     _process: Child,
     _tasks: JoinSet<()>,
@@ -51,15 +51,26 @@ impl SpringApp {
     async fn start(class_path: &str, cluster: &Cluster, ip: Ipv4Addr) -> Self {
         let servers: Vec<String> =
             cluster.clients().iter().map(|client| client.address().to_string()).collect();
-        let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let mut command = java(class_path);
-        command.arg(format!("-Dcom.alibaba.nacos.client.local.ip={ip}"));
-        command.arg("app.App").arg(format!("--server.address={ip}")).arg("--server.port=0");
-        command.arg(format!("--spring.cloud.nacos.discovery.ip={ip}"));
         // Like most applications, this one also listens to configs that do not exist.
         let imports = "import=optional:nacos:app,optional:nacos:app-prod.yaml,";
         let properties = readme_properties(&servers.join(",")).replace("import=", imports);
-        std::fs::write(home.path().join("application.properties"), properties).unwrap();
+        Self::launch(class_path, ip, "application.properties", &properties).await
+    }
+
+    /// Starts an application with one local file. `bootstrap.properties` selects bootstrap mode.
+    pub(super) async fn launch(
+        class_path: &str,
+        ip: Ipv4Addr,
+        file: &str,
+        properties: &str,
+    ) -> Self {
+        let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let mut command = java(class_path);
+        command.arg(format!("-Dcom.alibaba.nacos.client.local.ip={ip}"));
+        command.arg(format!("-Dspring.cloud.bootstrap.enabled={}", file.starts_with("bootstrap")));
+        command.arg("app.App").arg(format!("--server.address={ip}")).arg("--server.port=0");
+        command.arg(format!("--spring.cloud.nacos.discovery.ip={ip}"));
+        std::fs::write(home.path().join(file), properties).unwrap();
         command.current_dir(home.path()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut process = command.kill_on_drop(true).spawn().expect("Java starts");
         let mut lines = BufReader::new(process.stdout.take().expect("piped")).lines();
@@ -91,7 +102,7 @@ impl SpringApp {
         Some(self.client.get_path(HEALTH_PATH).await.ok()?.status)
     }
 
-    async fn wait_for_greeting(&self, expected: &str) {
+    pub(super) async fn wait_for_greeting(&self, expected: &str) {
         let response = async || {
             let response = self.client.get_path("/greeting").await.ok()?;
             (response.status == 200 && response.text() == expected).then_some(())

@@ -189,10 +189,12 @@ async fn keys_come_from_held_version_or_are_unknown() {
     let value =
         async || keys(&auth, token, "canary").await[0]["keys"][0]["definitions"][0]["value"].take();
     wait_until("the rollout's content", READY_TIMEOUT, async || {
-        canary.read(SHARED).await;
-        (value().await == "staged").then_some(())
+        let path = "/quorate/v1/configs/clients?namespace=dev&group=G&dataId=shared.yaml";
+        auth.request_as("dev", "GET", path).await.1.contains(r#""current":0"#).then_some(())
     })
     .await;
+    canary.read(SHARED).await;
+    assert_eq!(value().await, "staged");
     admin_ok(&auth.cluster, &["rollout", "abort", &id]).await;
     assert_eq!(value().await, "staged");
 

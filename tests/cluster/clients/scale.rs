@@ -56,6 +56,7 @@ async fn views_of_15000_clients_are_complete_or_say_otherwise() {
     }
     check_client_list(&cluster).await;
     check_doctor(&cluster).await;
+    check_reach(&cluster).await;
     check_crashes(&cluster).await;
     check_rollout(&cluster).await;
 }
@@ -81,6 +82,20 @@ async fn check_client_list(cluster: &Cluster) {
             page["total"].take()
         })
         .await;
+    }
+}
+
+async fn check_reach(cluster: &Cluster) {
+    let draft = json!({"group": "G", "dataId": "shared", "type": "yaml", "content": "a: 2"});
+    let body = json!({"drafts": [draft]}).to_string();
+    for _ in 0..5 {
+        let start = Instant::now();
+        let response = cluster.client(0).post_json("/quorate/v1/changes/reach", &body).await;
+        let report: Value = serde_json::from_str(response.unwrap().text()).unwrap();
+        let count = report["applications"].as_array().unwrap().len();
+        let gaps = report["incomplete"].as_array().unwrap();
+        println!("reach: {count} applications in {:?}, incomplete: {gaps:?}", start.elapsed());
+        assert!(count == APPLICATIONS - 1 || gaps.contains(&json!("noResponse")), "{report}");
     }
 }
 

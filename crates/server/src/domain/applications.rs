@@ -6,6 +6,7 @@
 //! - [`clients`]: the list of clients, and their problems.
 //! - [`usage`]: the readers of configs and the callers of services.
 //! - [`reach`], [`received_keys`]: the applications that a change does not reach, and their keys.
+//!   Both read the [`held_version`] of each config.
 
 pub(crate) mod application;
 pub mod client_identity;
@@ -13,6 +14,7 @@ pub mod clients;
 pub mod config_client;
 mod finding;
 pub(crate) mod frameworks;
+mod held_version;
 pub(crate) mod item;
 pub(crate) mod model;
 pub mod reach;

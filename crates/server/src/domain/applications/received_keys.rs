@@ -9,6 +9,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::clients::{self, ClientFilter};
+use super::held_version;
 use super::model::holdings::{
     self, HolderGroup, HolderSurvey, Holding, HoldingGap, HoldingMode, VersionId,
 };
@@ -16,7 +17,7 @@ use crate::auth::Caller;
 use crate::codec::excerpt::limit_message;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
-use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor, versions};
+use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::safe_changes::events::event::EventKey;
 
@@ -183,7 +184,7 @@ fn read(
         is_listening: mode == HoldingMode::Listens,
         ..ReceivedConfig::default()
     };
-    let Some(found) = versions::received(state, key, version.revision, version.md5) else {
+    let Some(found) = held_version::find(state, key, version) else {
         return (config, Vec::new());
     };
     let masking = if let Some(auditor) = reveal {
@@ -193,7 +194,7 @@ fn read(
         NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
     };
     let parsed = definitions(key.data_id(), &found.content, masking.as_ref());
-    config.revision.get_or_insert(found.metadata.revision);
+    config.revision = found.revision;
     config.gray_release = found.gray_release;
     config.is_masked = masking.is_some();
     config.hidden = parsed.as_ref().err().copied();

@@ -8,11 +8,11 @@ use quorate_core::store::State;
 
 use super::notes::OtherDefinition;
 use super::subject::{ChangeSummary, MAX_DEFINITION_BYTES, definition_bytes};
+use crate::domain::applications::held_version;
 use crate::domain::applications::model::holdings::{
     HolderGroup, HoldingGap, HoldingMode, VersionId,
 };
 use crate::domain::config::masking::definitions::KeyDefinition;
-use crate::domain::config::masking::versions;
 
 /// Parses each held version once, however many applications hold it.
 pub(super) struct KeyOverlaps<'a> {
@@ -83,7 +83,7 @@ impl<'a> KeyOverlaps<'a> {
             if self.bytes > MAX_DEFINITION_BYTES || Instant::now() >= self.deadline {
                 return Err(HoldingGap::Limit);
             }
-            let held = versions::received(self.state, key, version.revision, version.md5);
+            let held = held_version::find(self.state, key, version);
             let all = held.and_then(|it| self.change.definitions(self.state, key, &it.content));
             let mut all = all.ok_or(HoldingGap::UnknownKeys)?;
             all.retain(|it| self.changed_ids.contains(&*it.id));

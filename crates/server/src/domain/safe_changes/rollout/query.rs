@@ -1,6 +1,7 @@
 //! Finds and lists rollouts, and reads the versions before and after their changes.
 
 use quorate_core::command::{ChangeItem, ConfigMetadata, Publish};
+use quorate_core::content::Md5;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::history::HistoryPayload;
@@ -173,6 +174,24 @@ pub(crate) fn versions<'a>(
             Some(version_at(state, &base.key, stored.published_revision(change)?)?)
         };
         Some(ChangeVersions { before, after })
+    })
+}
+
+/// Returns the content with this MD5 that a rollout gave a config before it was rolled back. The
+/// calling code must authorize the key. Blocking.
+pub(crate) fn rolled_back_content(
+    state: &State,
+    key: &GroupKey,
+    md5: Md5,
+) -> Option<ContentVersion> {
+    // Searching a record is much faster than decoding it.
+    let finder = memchr::memmem::Finder::new(key.data_id());
+    let ended = RolloutPhase::Ended.entries(state).filter(|it| finder.find(&it.1.value).is_some());
+    ended.filter_map(|(id, _)| storage::contents(state, id)).flatten().find_map(|item| {
+        let ChangeItem::Publish(publish) = item else { return None };
+        let version =
+            ContentVersion { content: publish.content, content_type: publish.content_type };
+        (publish.key == *key && publish.md5 == md5).then_some(version)
     })
 }
 

@@ -3,6 +3,7 @@
 mod diagnosis;
 mod facts;
 mod fixture;
+mod large_content;
 mod reach;
 mod revocation;
 mod scale;

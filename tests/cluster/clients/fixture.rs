@@ -1,5 +1,6 @@
 //! A gRPC connection with a chosen address, application name and token.
 
+use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use crate::harness::{GrpcClient, GrpcMessage, Node, payload};
@@ -19,9 +20,19 @@ fn parts(name: &str) -> [&str; 3] {
 impl SdkConnection {
     /// An empty `application` is not sent, as on the naming connection of the Python SDK.
     pub(super) async fn open(node: &Node, address: &str, application: &str, token: &str) -> Self {
+        Self::open_as(SDK, node, address, application, token).await
+    }
+
+    pub(super) async fn open_as(
+        sdk: &str,
+        node: &Node,
+        address: &str,
+        application: &str,
+        token: &str,
+    ) -> Self {
         let labels =
             if application.is_empty() { json!({}) } else { json!({"AppName": application}) };
-        let body = json!({"clientVersion": SDK, "abilityTable": {}, "labels": labels});
+        let body = json!({"clientVersion": sdk, "abilityTable": {}, "labels": labels});
         let mut setup = payload("ConnectionSetupRequest", body.to_string());
         address.clone_into(&mut setup.metadata.as_mut().unwrap().client_ip);
         let mut grpc = GrpcClient::connect(node.grpc()).await.unwrap();
@@ -40,6 +51,19 @@ impl SdkConnection {
         while self.grpc.next_push("ConfigChangeNotifyRequest").await.is_ok() {
             self.listen(&[name]).await;
         }
+    }
+
+    pub(super) async fn acknowledge_change(&mut self) {
+        self.grpc.next_push("ConfigChangeNotifyRequest").await.unwrap();
+    }
+
+    /// Listens to a config without reading it.
+    pub(super) async fn listen_with(&mut self, name: &str, md5: Md5) {
+        let [tenant, group, data_id] = parts(name);
+        let key =
+            json!({"tenant": tenant, "group": group, "dataId": data_id, "md5": md5.to_string()});
+        let body = json!({"listen": true, "configListenContexts": [key]});
+        assert!(self.request("ConfigBatchListenRequest", &body).await.is_success());
     }
 
     async fn request(&mut self, kind: &str, body: &Value) -> GrpcMessage {

@@ -14,7 +14,12 @@ const SERVICE: &str = "dev/g/orders";
 
 /// Starts an application with a config connection and a naming connection. It runs until the result is
 /// dropped.
-async fn start_orders(auth: &AuthCluster, node: usize, address: &str, token: &str) -> JoinSet<()> {
+pub(super) async fn start_orders(
+    auth: &AuthCluster,
+    node: usize,
+    address: &str,
+    token: &str,
+) -> JoinSet<()> {
     let node = &auth.cluster.nodes()[node];
     let mut configs = SdkConnection::open(node, address, "orders", token).await;
     configs.listen(&["dev/g/a"]).await;
@@ -26,14 +31,14 @@ async fn start_orders(auth: &AuthCluster, node: usize, address: &str, token: &st
     tasks
 }
 
-async fn get(auth: &AuthCluster, path: &str) -> Value {
+pub(super) async fn get(auth: &AuthCluster, path: &str) -> Value {
     let (status, text) = auth.request_as("nacos", "GET", &format!("/quorate/v1/{path}")).await;
     assert_eq!(status, 200, "{text}");
     serde_json::from_str(&text).unwrap()
 }
 
 /// Waits until the output of a command contains a text, and returns the output.
-async fn wait_for_output(auth: &AuthCluster, args: &[&str], text: &str) -> String {
+pub(super) async fn wait_for_output(auth: &AuthCluster, args: &[&str], text: &str) -> String {
     wait_until(&format!("{args:?} to print {text:?}"), READY_TIMEOUT, async || {
         let output = admin_command(&auth.cluster, args).await.stdout;
         output.contains(text).then_some(output)
@@ -42,7 +47,7 @@ async fn wait_for_output(auth: &AuthCluster, args: &[&str], text: &str) -> Strin
 }
 
 /// Lets the harness read the leader and the feature level.
-async fn publish_status(cluster: &Cluster) {
+pub(super) async fn publish_status(cluster: &Cluster) {
     for area in ["cluster/state", "cluster/members"] {
         admin_ok(cluster, &["role", "grant", "anonymous", area, "r"]).await;
     }

@@ -23,10 +23,12 @@ use crate::api::params;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::config::large_content::is_large;
 use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::{self, PublishRequest};
 use crate::domain::operation::error::{OVER_CLUSTER_QUOTA, OperationError};
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
+use crate::platform::memory_budget::COUNTED_BYTES;
 
 const NOT_FOUND: u64 = 300;
 const NOT_MODIFIED: u64 = 304;
@@ -61,6 +63,12 @@ impl SentKey {
         })
     }
 
+    /// Returns the tag that makes a notification spell the namespace as the client did.
+    fn listener_tag(&self) -> u8 {
+        let tenant = self.tenant.as_deref().unwrap_or_default();
+        if tenant.trim().is_empty() { TENANT_ABSENT } else { TENANT_NAMED }
+    }
+
     /// Validates the namespace, data ID and group, and returns the config key.
     fn key(&self) -> Result<GroupKey, GrpcError> {
         let tenant = self.tenant.as_deref().unwrap_or_default();
@@ -83,6 +91,7 @@ pub(super) struct ConfigQuery {
     /// The MD5 of the client's copy, sent since Nacos 3.3. If it matches, the response omits the
     /// content.
     local_md5: Option<Md5>,
+    listener_tag: u8,
 }
 
 impl ConfigQuery {
@@ -91,7 +100,7 @@ impl ConfigQuery {
         let tag = fields.text("tag")?.filter(|tag| !tag.trim().is_empty());
         let key = sent_key.key().and_then(|key| Ok(caller.authorize(key)?));
         let local_md5 = fields.text("localMd5")?.and_then(|md5| Md5::parse(&md5));
-        Ok(Self { key, tag, local_md5 })
+        Ok(Self { key, tag, local_md5, listener_tag: sent_key.listener_tag() })
     }
 
     /// Returns the version of the config that the connection's client should receive.
@@ -118,6 +127,26 @@ impl ConfigQuery {
         self.local_md5 == Some(resolved.md5())
     }
 
+    /// Records the read, and the version that the client holds after it.
+    fn record(&self, context: RequestContext<'_>, found: Option<&ResolvedConfig>) {
+        let Ok(key) = &self.key else { return };
+        let connection = &**context.connection;
+        let mut reader = context.server.app.config_reader(Some(read_source::identify(context)));
+        match found {
+            // An explicit tag can select a version that the client's listener does not receive.
+            _ if self.tag.is_some() => {}
+            // The first check avoids an allocation for most reads.
+            Some(it) if self.content_bytes(it) > COUNTED_BYTES && is_large(&it.content()) => {
+                connection.record_large_read(key, it.into(), self.listener_tag);
+            }
+            Some(_) | None => {
+                connection.record_fetch(key, found.map(ResolvedConfig::md5));
+                reader.connection = Some(&connection.history);
+            }
+        }
+        reader.record(key, found);
+    }
+
     /// Builds the response from `found`, the result of [`Self::find`]. Also records that the client
     /// has acted on any pending change notification for the key.
     pub(super) fn respond(
@@ -130,16 +159,7 @@ impl ConfigQuery {
         // The pending notification may be for a change made after `found` was read, so read the
         // config again.
         let found = if was_notified { self.find(&app.node, connection) } else { found };
-        // Record which version the client's listener has fetched. Skip a read with an explicit tag,
-        // because it can return a version that the listener does not receive.
-        if let (Ok(key), None) = (&self.key, &self.tag) {
-            connection.record_fetch(key, found.as_ref().ok().map(ResolvedConfig::md5));
-        }
-        if let Ok(key) = &self.key {
-            let mut reader = app.config_reader(Some(read_source::identify(context)));
-            reader.connection = self.tag.is_none().then_some(&connection.history);
-            reader.record(key, found.as_ref().ok());
-        }
+        self.record(context, found.as_ref().ok());
         let with_tag = |body: JsonObject, tag: Option<&str>| match tag {
             Some(tag) if !connection.is_client(&TAG_IS_FLAG) => body.text("tag", tag),
             Some(_) | None => body,
@@ -385,8 +405,7 @@ pub(super) fn listen(
             connection.unlisten(&key);
             continue;
         }
-        let tenant = sent_key.tenant.as_deref().unwrap_or_default();
-        let tag = if tenant.trim().is_empty() { TENANT_ABSENT } else { TENANT_NAMED };
+        let tag = sent_key.listener_tag();
         if let Err(rejection) = connection.listen(&key, md5, tag) {
             return Ok(empty_output(Err(rejection)));
         }

@@ -35,6 +35,7 @@ use super::payload::{GrpcError, truncate};
 use crate::api::state::App;
 use crate::auth::{LastCaller, RequestOrigin};
 use crate::domain::applications::model::facts::ChannelHistory;
+use crate::domain::applications::usage::ReadVersion;
 use crate::domain::config::long_poll::listener_bytes;
 use crate::platform::clock;
 
@@ -48,6 +49,9 @@ const DROPS_NOTIFICATIONS: [&str; 6] = [
     "Nacos-Java-Client:v2.0.1",
     "Nacos-Java-Client:v2.0.2",
 ];
+/// Number of reads of the same large content after which a client is asked to confirm it. The limit
+/// keeps a client that computes another MD5 from reading forever.
+const MAX_CONFIRMATION_REQUESTS: u32 = 3;
 /// SDKs that stop receiving while three notifications are pending. They get one at a time.
 const ONE_PUSH_AT_A_TIME: [&str; 1] = ["Nacos-Hyperf-Client"];
 /// Maximum time that a request waits for its connection's setup message.
@@ -395,6 +399,24 @@ impl Connection {
     pub(super) fn record_fetch(&self, key: &GroupKey, md5: Option<Md5>) {
         if let Some(listener) = self.watches.lock().as_ref().and_then(|watches| watches.get(key)) {
             self.node.watch_index().record_fetch(listener, md5);
+        }
+    }
+
+    /// Records a read of large content, which counts only once the client listens with its MD5.
+    ///
+    /// The Python SDK would not listen again for five minutes, so it is notified once more. That
+    /// applies to all SDKs in [`DROPS_NOTIFICATIONS`], because they listen when they are notified.
+    /// Other SDKs may read the content again instead.
+    pub(super) fn record_large_read(&self, key: &GroupKey, version: ReadVersion, tag: u8) {
+        let attempts = self.history.lock().read_large(key, version);
+        if (1..=MAX_CONFIRMATION_REQUESTS).contains(&attempts)
+            && self.is_client(&DROPS_NOTIFICATIONS)
+            && self.is_listening(key)
+        {
+            let waker = self.outbox.lock().changed(key, tag);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
         }
     }
 

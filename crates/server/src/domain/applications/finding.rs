@@ -194,7 +194,9 @@ impl ClientFinding {
                 format!("Run `quorate service events {}`.", quote(&item.to_string()))
             }
             Self::Outdated { .. } => {
-                "Check the application's log for a blocked listener, or restart it.".into()
+                "Check the application's log for a blocked listener or a response above its size \
+                 limit, or restart it."
+                    .into()
             }
         }
     }

@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::counts::{Audience, ListenerCount, ListenerCounts};
 use super::PublishRequest;
+use super::large_content::large_versions;
 use super::propose::with_current_policies;
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::operation::peer_query::{
@@ -99,9 +100,17 @@ pub(crate) fn local_by_ip(node: &Node, ip: &str) -> ClientHashes {
 /// Counts this node's listeners of each key, and those that are up to date.
 pub(crate) fn count_local(node: &Node, keys: &[GroupKey]) -> Vec<ListenerCounts> {
     let count_key = |key: &GroupKey| {
-        let (waiters, versions) = (waiters(node), node.store().published_versions(key));
+        let waiters = waiters(node);
+        let state = node.store().snapshot();
+        let versions = state.published_versions(key);
+        let large = large_versions(&state, key);
         count_matching(node, key, &versions, |waiter, client_md5, labels| {
-            waiters.is_current(waiter, key, client_md5, versions.md5_for(labels))
+            let expected = versions.md5_for(labels);
+            // A client also acknowledges the notification of content that it cannot receive.
+            if expected.is_some_and(|md5| large.contains(&md5)) {
+                return client_md5.has_version(expected);
+            }
+            waiters.is_current(waiter, key, client_md5, expected)
         })
     };
     keys.iter().map(count_key).collect()

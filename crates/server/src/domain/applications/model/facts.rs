@@ -1,7 +1,9 @@
 //! The facts that a node keeps about each channel, also after it has closed.
 
+mod unconfirmed;
+
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, Hash};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::{ClientId, ServiceKey};
 
+use self::unconfirmed::UnconfirmedRead;
 use super::address_index::AddressIndex;
 use super::report::{ChannelKind, ClientChannel, HeldVersion};
 use crate::codec::fast_hash::FastHash;
@@ -56,6 +59,8 @@ pub(crate) struct ConfigFacts {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ChannelHistory {
     pub(crate) configs: HashMap<GroupKey, ConfigFacts, FastHash>,
+    /// Has only keys of `configs`.
+    unconfirmed: BTreeMap<GroupKey, UnconfirmedRead>,
     listeners: usize,
     has_read: bool,
     /// Whether it has queried a service. The usage records have the names.
@@ -69,6 +74,7 @@ impl ChannelHistory {
     /// Records a read. A repeated one allocates nothing.
     pub(crate) fn read(&mut self, key: &GroupKey, found: Option<ReadVersion>) {
         self.has_read = true;
+        self.unconfirmed.remove(key);
         let (md5, revision) = (found.map(|it| it.md5.0), found.map_or(0, |it| it.revision));
         if let Some(ConfigFacts { held, since_ms, .. }) = self.configs.get_mut(key) {
             if held.md5 != md5 {
@@ -86,6 +92,7 @@ impl ChannelHistory {
 
     /// Records a listener that has the content `sent`, and should have `current`.
     pub(crate) fn listen(&mut self, key: &GroupKey, sent: Option<Md5>, current: Option<Md5>) {
+        self.confirm(key, sent, current);
         let facts = self.configs.entry(key.clone()).or_insert_with(|| {
             self.is_resumed |= sent.is_some() && !self.has_read;
             // The Python and Go SDKs can listen without content, and then read.
@@ -107,6 +114,7 @@ impl ChannelHistory {
         self.listeners -= usize::from(std::mem::take(&mut facts.is_listening));
         if self.configs.len() > self.listeners + MAX_READS {
             self.configs.remove(key);
+            self.unconfirmed.remove(key);
         }
     }
 
@@ -152,7 +160,8 @@ impl ChannelFacts {
 
     fn bytes(&self) -> usize {
         let items: usize = self.items().map(|(_, bytes)| ITEM_BYTES + bytes).sum();
-        size_of::<Self>() + self.channel.identity.bytes() + items
+        let unconfirmed = self.history.unconfirmed.len() * ITEM_BYTES;
+        size_of::<Self>() + self.channel.identity.bytes() + items + unconfirmed
     }
 }
 

@@ -234,7 +234,13 @@ impl<'a> ReportBuilder<'a> {
     }
 
     fn add_channel(&mut self, facts: ChannelFacts) {
-        let ChannelFacts { mut channel, history, mut registered, subscribed, labels, .. } = facts;
+        let ChannelFacts { mut channel, mut history, mut registered, subscribed, labels, .. } =
+            facts;
+        // A closed channel keeps them, because the content may have crashed the client before it
+        // could listen again. Rollout gates must attribute that crash to the change.
+        if channel.is_open() {
+            history.discard_unconfirmed_reads();
+        }
         registered.retain(|it| !history.deregistered.contains(it));
         let labels = labels.unwrap_or_else(|| ClientLabels::new(&channel.identity.address, ""));
         let (_, mut uses) =

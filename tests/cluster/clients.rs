@@ -1,5 +1,6 @@
 //! Tests of the client list and its diagnoses.
 
+mod credentials;
 mod diagnosis;
 mod facts;
 mod fixture;

@@ -2,9 +2,10 @@
 //!
 //! [`grouping`] turns the model's processes into [`row`]s, which a [`filter`] selects. [`diagnosis`]
 //! checks their items, with [`suggest`] and [`changes`], and [`logins`] adds the clients that did
-//! not get past their login.
+//! not get past their login. [`credentials`] finds the passwords and tokens that expire.
 
 mod changes;
+mod credentials;
 mod diagnosis;
 mod filter;
 mod grouping;
@@ -22,6 +23,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::changes::HarmfulChanges;
+use self::credentials::CredentialIndex;
+pub use self::credentials::ExpiringCredential;
 pub(crate) use self::filter::ClientFilter;
 use self::grouping::ClientGroup;
 use self::row::ApplicationRow;
@@ -49,7 +52,7 @@ static QUERIES: Semaphore = Semaphore::const_new(4);
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClientPage {
     pub total: usize,
-    /// Number of the `total` clients that have a problem.
+    /// Number of the `total` clients that have a finding, or a credential that expires soon.
     pub with_problems: usize,
     pub clients: Vec<ClientRow>,
     /// Cursor to send as after for the next page, or null on the last page.
@@ -69,8 +72,19 @@ pub struct ClientPage {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClientFindings {
     pub(crate) causes: Vec<ClientCause>,
+    /// The earliest expiry first.
+    pub(crate) credentials: Vec<CredentialClients>,
     pub(crate) silent_nodes: usize,
     pub(crate) is_cut: bool,
+}
+
+/// A credential that expires soon, and the connected clients that use it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+pub(crate) struct CredentialClients {
+    pub(crate) credential: ExpiringCredential,
+    pub(crate) clients: usize,
+    pub(crate) examples: Vec<ClientExample>,
 }
 
 /// A problem, and the clients that have it.
@@ -142,9 +156,12 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
         sum.sdks.extend(Some(row.sdk).filter(|it| !it.is_empty()));
         sum.clients += 1;
         sum.connected += usize::from(row.is_connected);
-        sum.with_problems += usize::from(row.problems > 0);
+        sum.with_problems += usize::from(group.has_problems());
         let has_own_problem = group.findings().into_iter().any(|it| is_own_problem(group, it));
-        sum.with_own_problems += usize::from(has_own_problem);
+        sum.with_own_problems += usize::from(has_own_problem || group.loses_access_soon());
+        sum.with_old_password += usize::from(group.uses_old_password());
+        sum.expiring_credential =
+            row.expiring_credentials.into_iter().chain(sum.expiring_credential.take()).min();
         sum.crashes += row.crashes;
         let registered = group.items.iter().filter(|it| it.relation == ItemRelation::Registers);
         sum.services.extend(registered.map(|it| it.item.clone()));
@@ -169,13 +186,36 @@ pub(crate) async fn findings(
     let namespace = namespace.map(str::to_owned);
     let summarize = move |mut groups: Vec<ClientGroup>| {
         groups.retain(|it| namespace.as_ref().is_none_or(|id| filter::belongs_to(it, id)));
-        group_by_cause(&groups)
+        (group_by_cause(&groups), group_by_credential(&groups))
     };
-    let Surveyed { summary: mut causes, silent_nodes, is_cut } =
+    let Surveyed { summary: (mut causes, credentials), silent_nodes, is_cut } =
         survey(node, viewer, None, summarize).await;
     let is_cut = is_cut || causes.len() > MAX_CAUSES;
     causes.truncate(MAX_CAUSES);
-    ClientFindings { causes, silent_nodes, is_cut }
+    ClientFindings { causes, credentials, silent_nodes, is_cut }
+}
+
+fn example(group: &ClientGroup) -> ClientExample {
+    ClientExample {
+        id: group.id.clone(),
+        application: group.name.clone(),
+        address: group.identity.address.clone(),
+    }
+}
+
+fn group_by_credential(groups: &[ClientGroup]) -> Vec<CredentialClients> {
+    let mut affected = BTreeMap::<&ExpiringCredential, Vec<&ClientGroup>>::new();
+    for group in groups {
+        for credential in group.credentials.iter().filter(|it| it.expires_soon) {
+            affected.entry(credential).or_default().push(group);
+        }
+    }
+    let all = affected.into_iter().map(|(credential, groups)| CredentialClients {
+        credential: credential.clone(),
+        clients: groups.len(),
+        examples: groups.into_iter().take(MAX_EXAMPLES).map(example).collect(),
+    });
+    all.collect()
 }
 
 fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
@@ -185,11 +225,6 @@ fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
             affected.entry(finding).or_default().push(group);
         }
     }
-    let example = |group: &ClientGroup| ClientExample {
-        id: group.id.clone(),
-        application: group.name.clone(),
-        address: group.identity.address.clone(),
-    };
     let causes = affected.into_iter().map(|(finding, groups)| ClientCause {
         finding: finding.clone(),
         clients: groups.len(),
@@ -243,8 +278,10 @@ async fn survey<T: Default + Send + 'static>(
             missing.filter_map(|used| Some(report.items.get(used.item)?.name.kind))
         });
         let mut suggester = Suggester::load(&node, &viewer, &missing_kinds.collect());
+        let credentials = CredentialIndex::load(&node, &viewer);
+        let processes = model::processes(&node, reports);
         let mut groups =
-            grouping::group(model::processes(&node, reports), &viewer, &changes, &mut suggester);
+            grouping::group(processes, &viewer, &changes, &credentials, &mut suggester);
         if !viewer.can_in_area(Area::Clients, Action::Read) {
             groups.retain(|group| !group.items.is_empty());
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 use super::changes::HarmfulChanges;
+use super::credentials::{CredentialIndex, ExpiringCredential};
 use super::diagnosis::{ChannelUses, ClientPhase, check_items};
 use super::row::{ClientItem, ClientRow, ProcessEnd, ProcessRow};
 use super::suggest::Suggester;
@@ -39,6 +40,7 @@ pub(super) struct ClientGroup {
     processes: Vec<ProcessRow>,
     /// The finding of a client whose credential was recently revoked.
     revocation: Option<ClientFinding>,
+    pub(super) credentials: BTreeSet<ExpiringCredential>,
 }
 
 impl ClientGroup {
@@ -61,7 +63,17 @@ impl ClientGroup {
     }
 
     pub(super) fn has_problems(&self) -> bool {
-        !self.findings().is_empty()
+        !self.findings().is_empty() || self.loses_access_soon()
+    }
+
+    /// Returns whether a credential expires soon. That is not a finding, because released programs
+    /// reject a kind of finding that they do not know.
+    pub(super) fn loses_access_soon(&self) -> bool {
+        self.credentials.iter().any(|it| it.expires_soon)
+    }
+
+    pub(super) fn uses_old_password(&self) -> bool {
+        self.credentials.iter().any(ExpiringCredential::is_password)
     }
 
     pub(super) fn row(&self) -> ClientRow {
@@ -98,6 +110,7 @@ impl ClientGroup {
                 .filter(|it| it.kind == EndKind::ConnectionLost)
                 .count(),
             processes: self.processes.iter().take(MAX_PROCESSES).cloned().collect(),
+            expiring_credentials: self.credentials.clone(),
         }
     }
 
@@ -110,11 +123,13 @@ impl ClientGroup {
     }
 }
 
-/// Returns the clients, those with problems first, and then by name and address.
+/// Returns the clients, those with problems first, and then by name and address. Among the clients
+/// with one name, those with an old password come first.
 pub(super) fn group(
     processes: Vec<ClientProcess>,
     viewer: &Caller,
     changes: &HarmfulChanges,
+    credentials: &CredentialIndex,
     suggester: &mut Suggester,
 ) -> Vec<ClientGroup> {
     let (mut clients, mut last_starts) = (HashMap::<_, Vec<_>>::new(), HashMap::new());
@@ -187,6 +202,7 @@ pub(super) fn group(
             identity,
             name,
             name_source,
+            credentials: credentials.used_by(&channels),
             channels,
             items,
             processes,
@@ -198,6 +214,7 @@ pub(super) fn group(
             !it.has_problems(),
             it.name.is_empty(),
             it.name.clone(),
+            !it.uses_old_password(),
             it.identity.address.clone(),
             it.id.clone(),
         )

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_core::naming::ChangeCause;
 use serde::{Deserialize, Serialize};
 
+use super::credentials::ExpiringCredential;
 use crate::domain::applications::client_identity::NameSource;
 use crate::domain::applications::config_client::{ClientEnd, EndKind};
 use crate::domain::applications::finding::ClientFinding;
@@ -51,6 +52,10 @@ pub struct ClientRow {
     pub crashes: usize,
     /// Up to 20: the running ones, and then the most recent.
     pub processes: Vec<ProcessRow>,
+    /// The old passwords and API tokens that the client is connected with and that the caller may
+    /// see, the earliest expiry first. Omitted if there are none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub expiring_credentials: BTreeSet<ExpiringCredential>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -106,6 +111,11 @@ pub struct ApplicationRow {
     /// The readable services that the clients register, or registered before they ended. Release
     /// 0.5.0 omits it.
     pub(super) services: BTreeSet<ItemName>,
+    /// Number of clients that are connected with an old password. Release 0.6.0 omits it.
+    pub(super) with_old_password: usize,
+    /// The credential of these clients that expires first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) expiring_credential: Option<ExpiringCredential>,
 }
 
 /// A client's use of an item.

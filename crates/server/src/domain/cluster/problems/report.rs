@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_core::naming::ChangeCause;
 use serde::Serialize;
 
-use crate::domain::applications::clients::ClientCause;
+use crate::domain::applications::clients::{ClientCause, CredentialClients};
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::operation::turns::in_turns;
 use crate::domain::safe_changes::integrations::webhook_api::DeliveryCause;
@@ -96,6 +96,7 @@ pub(super) enum ProblemSubject {
         addresses: Vec<String>,
     },
     Clients(Box<ClientCause>),
+    Credential(Box<CredentialClients>),
     Rollout {
         id: u64,
         namespace: String,

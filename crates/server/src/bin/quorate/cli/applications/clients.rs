@@ -1,5 +1,6 @@
 //! `quorate client`: lists and diagnoses the clients of the whole cluster.
 
+mod credentials;
 mod services;
 
 use anyhow::{Result, bail};
@@ -122,6 +123,8 @@ fn format_list(page: &ClientPage) -> String {
                 None => format!("last seen {}", iso8601_seconds(it.last_seen_ms)),
             },
         };
+        let status = credentials::describe(it)
+            .fold(status, |text, note| format!("{}; {note}", text.trim_end_matches('.')));
         let [configs, services] = [it.configs, it.services].map(|count| count.to_string());
         let cells =
             [&it.id, &it.application, &it.address, &it.user, &it.sdk, &configs, &services, &status];
@@ -221,6 +224,7 @@ fn format_client(client: &ClientRow) -> String {
     ];
     let mut facts: Vec<_> =
         facts.into_iter().filter(|[_, value]| !value.is_empty()).map(row).collect();
+    facts.extend(credentials::describe(client).map(|text| row(["Credential:", &text])));
     for process in &client.processes {
         let start = process.started_ms.map(|ms| format!("seen since {}", iso8601_seconds(ms)));
         let times: Vec<_> = start.into_iter().chain(process.end.map(format_end)).collect();

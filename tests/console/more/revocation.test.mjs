@@ -336,3 +336,28 @@ test("the timeline and the overview name a revocation as the cause of an outage"
   await problem("The credential of user billing was revoked").getByText(RENEW_CREDENTIAL).waitFor();
   await close();
 });
+
+test("the application pages and Overview name the clients that use an old password", async () => {
+  await createApplicationUser("rotating");
+  await connect("rotating");
+  const { page, close } = await world.enter("/console/clients", { bypassCSP: true });
+  await changeAccess(server, { setPassword: { name: "rotating", password: NEW_PASSWORD, overlapSeconds: 40 } });
+  await connect("rotating", { token: await tokenOf("rotating", NEW_PASSWORD) });
+  const row = page.getByRole("row").filter({ hasText: "rotating" });
+  await row.getByText("Using the old password: 1").waitFor();
+  await row.getByRole("link", { name: "rotating" }).click();
+  await page.getByRole("table", { name: "Processes" }).getByText("Old password expires at").waitFor();
+  await assertAccessible(page);
+
+  const isReported = async () => (await server.request("GET", "/quorate/v1/problems")).includes("credential_expiring");
+  await until("the last quarter of the overlap", isReported, 40_000);
+  await page.getByRole("link", { name: "Overview" }).click();
+  // The problems of the earlier tests can fill the collapsed list.
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+  await page.locator(".problem-list").waitFor();
+  for (const showAll of await page.getByRole("button", { name: /^Show all/ }).all()) await showAll.click();
+  await page.getByText("User rotating: Old password expires at").waitFor();
+  await button(page, "中文").click();
+  await page.getByText("用户 rotating：旧密码将于").waitFor();
+  await close();
+});

@@ -106,8 +106,8 @@ export const CLIENTS = {
   findingStartProvider: ["Check the name, or start the service's provider.", "请检查名称，或启动该服务的提供者。"],
   findingStep_down: ["Check the service's events for the cause.", "请在服务的事件中查看原因。"],
   findingStep_outdated: [
-    "Check the application's log for a blocked listener, or restart it.",
-    "请在应用日志中检查监听器是否阻塞，或重启应用。",
+    "Check the application's log for a blocked listener or a response above its size limit, or restart it.",
+    "请在应用日志中检查监听器是否阻塞、响应是否超过大小上限，或重启应用。",
   ],
   uncreatedNamespaces: ["Namespaces that are used but not created", "已使用但未创建的命名空间"],
   namespaceUncreated: ["{id} (not created)", "{id}（未创建）"],
@@ -142,6 +142,9 @@ export const CLIENTS = {
   clientEnd_replaced: ["Reconnected", "已重连"],
   clientEnd_moved: ["Moved by Quorate", "已由 Quorate 迁移"],
   clientEnd_unknown: ["Ended for an unknown reason", "已结束，原因未知"],
+  clientPasswordExpires: ["Old password expires at {time}", "旧密码将于 {time} 失效"],
+  clientTokenExpires: ["API token {id} expires at {time}", "API 令牌 {id} 将于 {time} 过期"],
+  clientsWithOldPassword: ["Using the old password: {n}", "{n} 个仍在使用旧密码"],
   clientRevoked: ["Credential revoked", "凭据已吊销"],
   itemStatus_missing: ["Does not exist", "不存在"],
   itemBehind: [

@@ -51,6 +51,15 @@ export const PROBLEMS = {
   problemRepairInstance: ["Repair or enable an instance.", "修复或上线实例。"],
   problemOneClient: ["Client {names}", "客户端 {names}"],
   problemClients: ["{n} clients, including {names}", "{n} 个客户端，包括 {names}"],
+  problemCredentialOfUser: ["User {user}: {expiry}.", "用户 {user}：{expiry}。"],
+  problemDeployPassword: [
+    "Restart the clients with the new password before they lose access.",
+    "请在旧密码失效前，使用新密码重启这些客户端。",
+  ],
+  problemDeployToken: [
+    "Restart the clients with a new API token before they lose access.",
+    "请在令牌过期前，使用新的 API 令牌重启这些客户端。",
+  ],
   problemRolledBack: ["Rollout {id} of {name} was rolled back", "{name} 的发布单 {id} 已自动回滚"],
   problemPaused: ["Rollout {id} of {name} is paused", "{name} 的发布单 {id} 已暂停"],
   problemCorrectChange: [

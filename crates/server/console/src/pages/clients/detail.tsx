@@ -16,6 +16,7 @@ import { listHref, scope } from "../../router.ts";
 import { ScopeCheckbox } from "../config/query_checkbox.tsx";
 import { useProblems } from "../overview/problems.tsx";
 import { ActivityCard } from "./activity.tsx";
+import { expiryText } from "./credentials.ts";
 import { FindingText, ItemCards } from "./items.tsx";
 import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 import { ServicesCard } from "./services.tsx";
@@ -71,6 +72,11 @@ function ProcessRow({ client }: { client: Client }): JSX.Element {
       <td class="grow">
         <ProcessStatus {...client} />
         <small class="cell-note">{notes.filter(Boolean).join(" · ")}</small>
+        {client.expiringCredentials?.map((it) => (
+          <div key={it.tokenId ?? it.expiresMs}>
+            <Status tone={it.expiresSoon ? "warn" : "neutral"}>{expiryText(it)}</Status>
+          </div>
+        ))}
         {client.findings.map(
           (it) => !ofItems.has(JSON.stringify(it)) && <FindingText key={JSON.stringify(it)} finding={it} />,
         )}

@@ -20,6 +20,7 @@ import { listHref, queryParam, scope, updateQuery } from "../../router.ts";
 import { QueryCheckbox, ScopeCheckbox } from "../config/query_checkbox.tsx";
 import { problemText } from "../overview/problem_text.tsx";
 import { useProblems } from "../overview/problems.tsx";
+import { expiryText } from "./credentials.ts";
 import { findingCause } from "./findings.ts";
 import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 
@@ -48,6 +49,7 @@ const rank = (it: Verdict): number => (hasProblems(it) ? 0 : it.application.cras
 function Row({ verdict, members }: { verdict: Verdict; members: Client[] }): JSX.Element {
   const { application, ailingClients, serviceProblems } = verdict;
   const { name, nameSource, namespaces, clients, connected, withProblems, crashes, sdks } = application;
+  const { withOldPassword = 0, expiringCredential } = application;
   const [worst] = serviceProblems;
   const findings = members.flatMap((it) => it.findings);
   const revocation = findings.find(isRevocation);
@@ -75,7 +77,9 @@ function Row({ verdict, members }: { verdict: Verdict; members: Client[] }): JSX
           {!hasProblems(verdict) && !isRevoked && (
             <Status tone={isQuiet ? "good" : "neutral"}>{t("clientsConnected", { n: connected })}</Status>
           )}
+          {withOldPassword > 0 && <Status>{t("clientsWithOldPassword", { n: withOldPassword })}</Status>}
         </span>
+        {expiringCredential && <small class="cell-note">{expiryText(expiringCredential)}</small>}
         {finding && <small class="cell-note">{findingCause(finding)}</small>}
         {crashes > 0 && <small class="cell-note">{t("clientCrashes", { n: crashes })}</small>}
       </td>

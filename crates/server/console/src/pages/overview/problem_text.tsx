@@ -7,6 +7,7 @@ import type { Problem, ProblemSubject } from "../../api/problems.ts";
 import { formatList, language, type MessageKey, t } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
 import { href } from "../../router.ts";
+import { expiryText } from "../clients/credentials.ts";
 import { findingCause, findingNextStep } from "../clients/findings.ts";
 import { ALARM_CODES } from "../cluster/health.tsx";
 import { SuspectChange } from "../config/suspect_change.tsx";
@@ -84,10 +85,25 @@ function startsText({ change, addresses }: Subject<"starts">): ProblemText {
   };
 }
 
-function clientText({ finding, clients, examples }: Subject<"clients">): ProblemText {
+function clientsTitle({ clients, examples }: Subject<"clients" | "credential">): string {
   const names = formatList(examples.map((it) => (it.application ? `${it.application} (${it.address})` : it.address)));
+  return t(clients === 1 ? "problemOneClient" : "problemClients", { n: clients, names });
+}
+
+function credentialText(subject: Subject<"credential">): ProblemText {
+  const { credential } = subject;
   return {
-    title: t(clients === 1 ? "problemOneClient" : "problemClients", { n: clients, names }),
+    title: clientsTitle(subject),
+    cause: t("problemCredentialOfUser", { user: credential.user, expiry: expiryText(credential) }),
+    nextStep: t(credential.tokenId ? "problemDeployToken" : "problemDeployPassword"),
+    to: href("client", { id: credential.user }),
+  };
+}
+
+function clientText(subject: Subject<"clients">): ProblemText {
+  const { finding, examples } = subject;
+  return {
+    title: clientsTitle(subject),
     cause: findingCause(finding),
     nextStep: findingNextStep(finding),
     to: href("client", { id: examples[0]?.id ?? "" }),
@@ -126,6 +142,8 @@ export function problemText(problem: Problem): ProblemText {
       return startsText(subject);
     case "clients":
       return clientText(subject);
+    case "credential":
+      return credentialText(subject);
     case "rollout":
       return rolloutText(code, subject);
     case "backup":

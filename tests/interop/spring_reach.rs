@@ -63,7 +63,9 @@ async fn check_keys(cluster: &Cluster) {
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn notes_and_keys_match_spring_applications_across_node_restart() {
-    let class_path = compile("spring", "spring", &[]).await;
+    let current = compile("spring", "spring", &[]).await;
+    // Spring Cloud Alibaba 2025.0 no longer loads `shared-configs`.
+    let older = compile("spring-2023", "spring", &["-Dalibaba.version=2023.0.1.0"]).await;
     let home = tempfile::tempdir().unwrap();
     let mut options = Options::default().stable_leader().with("--auth", "enforce");
     for (flag, text) in
@@ -81,7 +83,7 @@ async fn notes_and_keys_match_spring_applications_across_node_restart() {
     run(&cluster, "config publish orders.yaml", "limits.max: 40\n").await;
 
     let servers: Vec<_> = cluster.clients().iter().map(|it| it.address().to_string()).collect();
-    let start = async |file: &str, name: &str, own: &str| {
+    let start = async |class_path: &str, file: &str, name: &str, own: &str| {
         let mut properties = format!("spring.application.name={name}\n{own}\n");
         for client in ["config", "discovery"] {
             for (key, value) in [
@@ -92,12 +94,12 @@ async fn notes_and_keys_match_spring_applications_across_node_restart() {
                 properties += &format!("spring.cloud.nacos.{client}.{key}={value}\n");
             }
         }
-        SpringApp::launch(&class_path, Ipv4Addr::LOCALHOST, file, &properties).await
+        SpringApp::launch(class_path, Ipv4Addr::LOCALHOST, file, &properties).await
     };
     let shared_configs = "spring.cloud.nacos.config.shared-configs[0].data-id=shared.yaml";
-    let payments = start("bootstrap.properties", "payments", shared_configs).await;
+    let payments = start(&older, "bootstrap.properties", "payments", shared_configs).await;
     let imports = "spring.config.import=nacos:shared.yaml,nacos:orders.yaml";
-    let orders = start("application.properties", "orders", imports).await;
+    let orders = start(&current, "application.properties", "orders", imports).await;
     let holds = format!("holds revision {revision} ");
     wait_for_notes(&cluster, &holds).await;
 

@@ -12,6 +12,7 @@
   <version>1</version>
   <properties>
     <java.version>17</java.version>
+    <alibaba.version>2025.0.0.0</alibaba.version>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -36,12 +37,12 @@
     <dependency>
       <groupId>com.alibaba.cloud</groupId>
       <artifactId>spring-cloud-starter-alibaba-nacos-config</artifactId>
-      <version>2025.0.0.0</version>
+      <version>${alibaba.version}</version>
     </dependency>
     <dependency>
       <groupId>com.alibaba.cloud</groupId>
       <artifactId>spring-cloud-starter-alibaba-nacos-discovery</artifactId>
-      <version>2025.0.0.0</version>
+      <version>${alibaba.version}</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.cloud</groupId>

@@ -54,16 +54,16 @@ impl BodySpec {
 }
 
 /// The result of a handler.
-pub(crate) trait HandlerOutput {
+pub(crate) trait DocumentedOutput {
     /// The body of a success, if the type determines it.
     const BODY: Option<BodySpec>;
 }
 
-impl<T: JsonSchema> HandlerOutput for NativeResult<Json<T>> {
+impl<T: JsonSchema> DocumentedOutput for NativeResult<Json<T>> {
     const BODY: Option<BodySpec> = Some(BodySpec::json::<T>());
 }
 
-impl HandlerOutput for NativeResult<Response> {
+impl DocumentedOutput for NativeResult<Response> {
     const BODY: Option<BodySpec> = None;
 }
 
@@ -146,7 +146,7 @@ impl OperationSpec {
     /// Takes the body of each success from the handler's signature.
     pub(crate) fn handled_by<R>(mut self, _: fn(NativeRequest) -> R) -> Self
     where
-        R: Future<Output: HandlerOutput>,
+        R: Future<Output: DocumentedOutput>,
     {
         for success in self.responses.iter_mut().filter(|it| it.status < 400) {
             success.body = success.body.xor(R::Output::BODY);

@@ -19,6 +19,7 @@ import "./styles/manage.css";
 import "./styles/call_graph.css";
 import "./styles/publishing.css";
 import "./styles/rollouts.css";
+import "./styles/reach.css";
 import "./styles/ai_registry.css";
 
 // The browser resolves the icon's relative URL again after each navigation.

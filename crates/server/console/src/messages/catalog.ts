@@ -18,6 +18,7 @@ import { PROBLEMS } from "./problems.ts";
 import { PROMOTION } from "./promotion.ts";
 import { PROTECTION } from "./protection.ts";
 import { PUBLISHING } from "./publishing.ts";
+import { REACH } from "./reach.ts";
 import { ROLLOUTS } from "./rollouts.ts";
 import { SERVICE_HEALTH } from "./service_health.ts";
 import { SERVICE_EVENTS } from "./service_events.ts";
@@ -43,6 +44,7 @@ const MESSAGES = {
   ...PROMOTION,
   ...PROTECTION,
   ...PUBLISHING,
+  ...REACH,
   ...ROLLOUTS,
   ...SERVICE_HEALTH,
   ...SERVICE_EVENTS,

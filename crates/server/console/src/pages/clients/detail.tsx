@@ -18,6 +18,7 @@ import { useProblems } from "../overview/problems.tsx";
 import { ActivityCard } from "./activity.tsx";
 import { expiryText } from "./credentials.ts";
 import { FindingText, ItemCards } from "./items.tsx";
+import { ClientTabs, isKeysTab, KeysTab } from "./keys.tsx";
 import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 import { ServicesCard } from "./services.tsx";
 
@@ -143,8 +144,13 @@ export function ClientPage({ client, isApplication }: ClientPageProps): JSX.Elem
       title={isApplication ? client || t("clientUnnamed") : t("clientDetails")}
       breadcrumb={[{ label: t("navClients"), to: listHref("clients") }]}
       actions={isApplication && <ScopeCheckbox />}
+      tabs={!isUnnamed && <ClientTabs />}
     >
-      <ClientResults params={params}>{render}</ClientResults>
+      {!isUnnamed && isKeysTab() ? (
+        <KeysTab client={client} isApplication={isApplication} namespace={scope.value} />
+      ) : (
+        <ClientResults params={params}>{render}</ClientResults>
+      )}
     </Page>
   );
 }

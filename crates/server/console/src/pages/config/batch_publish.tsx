@@ -6,6 +6,7 @@ import { useMemo, useRef, useState } from "preact/hooks";
 import { ApiError, errorMessage, isConflict } from "../../api/client.ts";
 import { checkSyntax, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { isPolicyKey } from "../../api/policy.ts";
+import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { SyntaxAlert } from "../../components/code.tsx";
@@ -27,6 +28,7 @@ import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
+import { ReachNotes } from "./reach_notes.tsx";
 import { RevealGate } from "./reveal.tsx";
 import { showOutcome } from "./undo.tsx";
 
@@ -148,6 +150,9 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
       .finally(() => setBusy(false));
   };
 
+  const reachSubject = () => ({
+    drafts: pending.map((it, at) => textDraft(it.key, (versions[at] ?? it.draft).content, typeOf(it, at))),
+  });
   const isInvalid = problems?.some((it) => it !== undefined) === true;
   const usual = pending.length > 1 ? t("publishAll", { n: pending.length }) : t("publish");
   return (
@@ -195,6 +200,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
             </div>
           </div>
         )}
+        <ReachNotes subject={reachSubject} deps={[versions]} />
         {open !== undefined && <PublishOptions plan={plan} />}
         {open !== undefined && <NoteField note={note} onInput={setNote} />}
       </div>

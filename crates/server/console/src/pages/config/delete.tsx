@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
 import type { ConfigKey } from "../../api/configs.ts";
+import { storedDraft } from "../../api/reach.ts";
 import { getLastReaders, type ReadersReport } from "../../api/usage.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
@@ -19,6 +20,7 @@ import { Recipients } from "./listener_table.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
+import { ReachNotes } from "./reach_notes.tsx";
 import { ConfigNames, showOutcome } from "./undo.tsx";
 import { describeUse, hasUse } from "./usage.tsx";
 
@@ -106,6 +108,7 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
         </>
       )}
       <UsageNotice query={usage} />
+      <ReachNotes subject={() => ({ drafts: configs.map((it) => storedDraft(it, "absent")) })} />
       <PublishOptions plan={plan} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { ConfigKey } from "../../api/configs.ts";
+import { type ConfigKey, keyParams } from "../../api/configs.ts";
 import type { Listener, Listeners } from "../../api/listeners.ts";
 import { getReaders, type Reader, type ReadersReport } from "../../api/usage.ts";
 import { Badge, Status } from "../../components/badge.tsx";
@@ -14,6 +14,7 @@ import { usePolling, useQuery } from "../../hooks/query.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
 import { SuggestionLink } from "../clients/closest_match.tsx";
 import { type Audience, getAudience, releaseFor } from "./delivery.ts";
+import { ReachNotes } from "./reach_notes.tsx";
 import { describeUse } from "./usage.tsx";
 
 const LISTENER_POLL_MS = 3000;
@@ -77,6 +78,7 @@ function Clients(props: Audience & ClientsTabProps & { report: ReadersReport }):
         {total > 0 && !isMissing && t("listenersUpToDate", { n: current, all: total })}
         {total === 0 && ` ${t("noListenersText")} ${use ? describeUse(use) : ""}`}
       </p>
+      <ReachNotes subject={() => ({ configs: [keyParams(props.configKey)] })} isOnPage />
       {items.length + others.length > 0 && (
         <Table label={t("navClients")} columns={[...CLIENT_COLUMNS, "state"]}>
           {[...Map.groupBy(items, (it) => JSON.stringify(it))].map(listenerRow)}

@@ -8,6 +8,7 @@ import { type ConfigKey, type ConfigWrite, getConfig } from "../../api/configs.t
 import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { isPolicyKey } from "../../api/policy.ts";
 import { type Obstacle, planPromotion, type Promotion } from "../../api/promotion.ts";
+import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -23,6 +24,7 @@ import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
+import { ReachNotes } from "./reach_notes.tsx";
 import { MaskingNotice } from "./reveal.tsx";
 import { showOutcome } from "./undo.tsx";
 
@@ -97,6 +99,11 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
       .then((it) => saveFile(source.id, new Blob([contentOf(it, initial.data)], { type: "application/octet-stream" })))
       .catch((cause: unknown) => setDownloadError(errorMessage(cause)));
   };
+  const reachSubject = async (signal: AbortSignal) => {
+    // As in `submit`, the content only goes back to the server, and is never shown.
+    const { content, targetMd5 } = await planPromotion(source, target, { keys, withContent: true }, signal);
+    return { drafts: content === null ? [] : [textDraft(target, content, targetMd5 === null ? source.type : "")] };
+  };
   const ordinary = changes.filter((it) => !it.isSecret && it.kind !== "removed").map((it) => it.key);
   const hasResult = keys.length > 0 && Boolean(preview.data?.diff);
   const facts = [
@@ -147,6 +154,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
           </>
         )}
       </LoadState>
+      {keys.length > 0 && <ReachNotes subject={reachSubject} deps={[chosen]} />}
       {hasResult && (
         <p class="muted">
           <button type="button" class="button small" onClick={download}>

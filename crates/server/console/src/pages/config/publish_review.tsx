@@ -7,6 +7,7 @@ import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { errorMessage, isConflict } from "../../api/client.ts";
 import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { isPolicyKey } from "../../api/policy.ts";
+import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
@@ -40,6 +41,7 @@ import { type Proposal, publish, reviewRollback, trimDraft } from "./proposal.ts
 import { isProtected } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, usePublishPlan } from "./publish_plan.ts";
+import { ReachNotes } from "./reach_notes.tsx";
 import { RevealGate } from "./reveal.tsx";
 import { UnmatchedRules } from "./unmatched_rules.tsx";
 
@@ -199,6 +201,10 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
         />
         <SyntaxAlert format={format} problem={problem} />
         <UnmatchedRules configKey={key} content={shown.content} />
+        <ReachNotes
+          subject={() => ({ drafts: [textDraft(key, shown.content, type)] })}
+          deps={[shown.content, type, live]}
+        />
         <PublishOptions plan={plan} blockedHint={t("grayNeedsRollout")} />
         <NoteField note={note} onInput={setNote} />
       </div>

@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import { isConflict } from "../../api/client.ts";
 import { type ConfigKey, getConfig, rollBack } from "../../api/configs.ts";
 import { type Change, getHistoryRecord, listRevision } from "../../api/history.ts";
+import { storedDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
@@ -22,6 +23,7 @@ import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, type Outcome, usePublishPlan } from "./publish_plan.ts";
+import { ReachNotes } from "./reach_notes.tsx";
 
 /** Shows a toast whose Undo button opens the confirmation for the revision, or opens the rollout that was created. */
 export function showOutcome(text: string, outcome: Outcome): void {
@@ -100,6 +102,9 @@ const effectOf = (change: Change): JSX.Element => (
   </>
 );
 
+const undoDraft = (change: Change) =>
+  storedDraft(change, change.operation === "created" ? "absent" : `history:${change.number}`);
+
 interface UndoProps {
   revision: number;
   /** The change to undo. If absent, all changes of the revision are undone. */
@@ -150,6 +155,7 @@ function Confirmation({ revision, change, changes, onClose }: UndoProps & { chan
           {t("undoWholeRevision", { n: changes.length })}
         </label>
       )}
+      <ReachNotes key={isRevision} subject={() => ({ drafts: undone.map(undoDraft) })} />
       <PublishOptions plan={plan} blockedHint={t("undoNeedsRollout")} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>

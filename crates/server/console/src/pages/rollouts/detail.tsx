@@ -12,6 +12,7 @@ import { displayName } from "../../display_name.ts";
 import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { href } from "../../router.ts";
+import { ReachNotes } from "../config/reach_notes.tsx";
 import { Recovery } from "../config/redelivery.tsx";
 import { RolloutActions } from "./actions.tsx";
 import { ChangesCard } from "./changes.tsx";
@@ -52,6 +53,9 @@ function Details({ rollout }: { rollout: Rollout }): JSX.Element {
         </Alert>
       )}
       <Recovery {...rollout} restartAddresses={cause?.restartAddresses} />
+      {(isOpen(rollout) || rollout.state === "completed") && (
+        <ReachNotes subject={() => ({ rollout: rollout.id })} deps={[rollout.reverted?.time]} isOnPage />
+      )}
       <div class="rollout-layout">
         <div class="rollout-column">
           {!hasStarted && changes}

@@ -9,6 +9,7 @@
 //!   in each of its [`profiles`].
 //! - [`merge`] copies keys between texts with [`edit`], and verifies the result. [`lookup`] reads
 //!   and sets one key. [`padding`] changes the text but no value.
+//! - [`key_name`] finds a key in any spelling, and [`replace`] finds and changes a value.
 
 mod edit;
 pub mod error;
@@ -16,6 +17,7 @@ pub(crate) mod findings;
 pub(crate) mod flat;
 pub mod format;
 mod json;
+pub(crate) mod key_name;
 pub(crate) mod keys;
 pub mod lookup;
 pub(crate) mod merge;
@@ -26,6 +28,7 @@ pub(crate) mod profiles;
 mod properties;
 pub(crate) mod readers;
 mod reading;
+pub(crate) mod replace;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;

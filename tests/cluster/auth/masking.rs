@@ -1,8 +1,10 @@
 //! Secret masking: views, diffs, search, reveals and writes, for users with and without `r`.
 
+mod by_key;
 mod cli;
 mod placeholder;
 mod promotion;
+mod replace;
 mod review;
 mod route_sweep;
 

@@ -247,6 +247,12 @@ fn check_size(flat: &FlatContent<'_>) -> Result<(), UnreadableContent> {
     Ok(())
 }
 
+/// Returns the profile of each document.
+pub(super) fn document_profiles(flat: &FlatContent<'_>) -> Result<Vec<String>, UnreadableContent> {
+    check_size(flat)?;
+    profiles(&group_values(flat.tree.format, flat), flat.tree.documents.len())
+}
+
 fn profiles(
     definitions: &[KeyedValue],
     documents: usize,

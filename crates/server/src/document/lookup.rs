@@ -6,10 +6,12 @@ use serde_json::Value;
 
 use super::error::UnreadableContent;
 use super::format::{DocumentFormat, camel_case, escape_property, list_name, prefixes, quote};
+use super::key_name::KeyName;
 use super::keys::{KeyLevel, KeyedText, KeyedValue, MAX_PATH_PARTS, ValuePart};
 use super::merge::{MergeFailure, merge};
 use super::profiles::{self, ProfileKey};
 use super::readers;
+use super::replace::replace_all;
 use super::text::slice;
 use super::tree::needs_quotes;
 use super::yaml::scalar::is_respelled;
@@ -263,7 +265,7 @@ fn sample(format: DocumentFormat, literal: &str) -> String {
 }
 
 /// Writes a value so that it is read as typed. It has quotes if it needs them, or if `old` has them.
-fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
+pub(super) fn literal(format: DocumentFormat, value: &str, old: &str) -> String {
     if format == DocumentFormat::Properties {
         let start = if value.starts_with([' ', '=', ':']) { "\\" } else { "" };
         let inner = escape_property(value, "").replace(" #", " \\#");
@@ -334,6 +336,8 @@ pub fn fuzz(bytes: &[u8]) {
     let [text, name, value] = ["", "a.b", "1"].map(|default| parts.next().unwrap_or(default));
     for format in DocumentFormat::KEYED {
         drop(get(format, text, name));
+        drop(replace_all(format, text, name, value));
+        drop(KeyName::parse(name).map(|it| it.locate(format, text.as_bytes())));
         let Ok(result) = set(format, text, name, value) else { continue };
         let keyed = KeyedText::parse_with_list(format, &result);
         assert!(keyed.is_ok_and(|it| scalars(&it).any(|it| it.part.value == value)), "{result:?}");

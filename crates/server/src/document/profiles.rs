@@ -36,7 +36,7 @@ impl fmt::Display for ProfileKey {
     }
 }
 
-pub(super) fn is_activation(path: &str) -> bool {
+pub(crate) fn is_activation(path: &str) -> bool {
     path.get(.."spring".len()).is_some_and(|it| it.eq_ignore_ascii_case("spring"))
         && ACTIVATION_KEYS.contains(&&*DocumentFormat::Yaml.bound_name(path))
 }

@@ -15,7 +15,7 @@ use super::{json, properties, toml, xml, yaml};
 use crate::codec::yaml_cost::YamlOutput;
 
 /// Maximum size of content for which a tree is built, and the memory for parsing it.
-const MAX_TREE_CONTENT_BYTES: usize = 1 << 20;
+pub(super) const MAX_TREE_CONTENT_BYTES: usize = 1 << 20;
 const TREE_MEMORY: usize = 96 << 20;
 
 fn decode(content: &[u8]) -> Result<&str, SyntaxError> {

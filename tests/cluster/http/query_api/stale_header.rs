@@ -54,6 +54,8 @@ impl NativeRead {
             (_, "/configs/check") => json!({"type": "text", "content": "a"}),
             (_, "/configs/promotion") => json!({"source": config, "target": config}),
             (_, "/configs/readers" | "/changes/reach") => json!({"configs": [config]}),
+            (_, "/configs/replacement") => json!({"old": "a", "new": "b"}),
+            (_, "/search") => json!({"text": "a"}),
             (_, "/policy/check") => json!({"content": "{}"}),
             (_, "/restore/plan") => json!({"all": true, "revision": 1}),
             (method, path) => panic!("add a request body for {method} {path}"),

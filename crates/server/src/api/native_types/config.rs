@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::service::ServiceName;
 use crate::domain::applications::clients::ItemSuggestion;
 use crate::domain::applications::usage::observation::Observation;
+use crate::domain::config::key_history::{OldestChange, TouchedKeys};
 use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::listener_clients::ListenerFacts;
 use crate::domain::config::listeners::DeliveryReport;
@@ -156,6 +157,9 @@ pub struct HistoryList<R = HistoryRow> {
     // Older servers ignore that parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version_at: Option<VersionAt>,
+    /// Present with the keys or key parameter, if the request names one config that has a history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest: Option<OldestChange>,
 }
 
 /// The location of the version that a config had at a revision.
@@ -211,6 +215,9 @@ pub struct HistoryRow {
     /// Empty if the change has no note.
     // Older servers omit this field.
     pub note: Option<String>,
+    /// Present with the keys or key parameter, except for gray releases and content without keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub touched: Option<TouchedKeys>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -221,46 +228,6 @@ pub enum HistoryOperation {
     #[default]
     Update,
     Remove,
-}
-
-/// The response of `GET /quorate/v1/search`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Matches", !default))]
-pub struct MatchList<R = SearchMatch> {
-    pub matches: Vec<R>,
-    /// Number of configs in this page that were not searched, because masking hides their whole
-    /// content. Omitted if 0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unsearched: Option<usize>,
-    /// Cursor to send as after, or null at the end. A page without matches is not necessarily the
-    /// last.
-    pub next: Option<String>,
-}
-
-/// A data ID or a line that contains the text.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct SearchMatch {
-    #[serde(flatten)]
-    pub name: ConfigName,
-    pub(crate) r#type: String,
-    /// Line number, starting at 1. Lines end with LF, CRLF or CR. Null if the match is in the data
-    /// ID.
-    pub line: Option<usize>,
-    /// Column at which the match starts, in UTF-16 code units, starting at 1.
-    pub(crate) column: usize,
-    /// Text of the line before the match, truncated at the start.
-    pub before: String,
-    pub r#match: String,
-    /// Text of the line after the match, truncated at the end.
-    pub after: String,
-    /// Whether the text in after was truncated.
-    pub(crate) is_cut: bool,
-    /// Present if the masked view was searched. line and column then refer to that view.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_masked: bool,
 }
 
 /// The response of `GET /quorate/v1/configs/view`.

@@ -112,14 +112,13 @@ pub struct ReceivedDefinition {
     pub value: String,
 }
 
-/// Finds the running processes of the clients that the client list has for `client`.
+/// Finds the running processes of the clients that the client list has for the filter.
 pub(crate) async fn find_holders(
     node: &Node,
     viewer: &Caller,
-    client: String,
-    namespace: Option<String>,
+    filter: ClientFilter,
 ) -> HolderSurvey {
-    let filter = ClientFilter { client, namespace, limit: MAX_CLIENTS, ..ClientFilter::default() };
+    let filter = ClientFilter { limit: MAX_CLIENTS, ..filter };
     let page = clients::list(node, viewer, filter).await;
     let clients = page.clients.into_iter().map(|it| (it.id, it.address)).collect();
     let mut survey = holdings::of_clients(node, viewer, clients).await;

@@ -1,4 +1,4 @@
-//! Line-by-line text search in data IDs and config contents.
+//! Line-by-line search for a text in data IDs and config contents, and for the key that it names.
 //!
 //! Each call scans a bounded number of bytes of a snapshot on a blocking thread, and returns a
 //! cursor. Masked configs are searched in their masked view, so a search cannot guess a secret.
@@ -6,13 +6,17 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
+use super::masking::view::MaskedView;
+use super::masking::{ConfigMasking, ContentVersion, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Action, Caller};
-use crate::codec::line_column::{count_line_endings, is_line_ending};
+use crate::codec::line_column::{self, count_line_endings, is_line_ending};
+use crate::document::format::DocumentFormat;
+use crate::document::key_name::KeyName;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
@@ -23,14 +27,18 @@ const MAX_SCAN_TIME: Duration = Duration::from_secs(2);
 /// The bytes that each config counts toward [`MAX_SCAN_BYTES`] in addition to its content, for the
 /// work of matching its key and checking permissions.
 const KEY_BYTES: usize = 256;
-/// The factor by which content that must be parsed counts toward [`MAX_SCAN_BYTES`].
+/// The factor by which masked content counts toward [`MAX_SCAN_BYTES`].
 const PARSE_WEIGHT: usize = 64;
 /// Maximum number of context characters before and after a match.
 const CONTEXT_CHARS: (usize, usize) = (60, 200);
 
 /// A case-insensitive search string.
 #[derive(Debug, Clone)]
-pub(crate) struct Needle(Regex);
+pub(crate) struct Needle {
+    text: Regex,
+    /// The key that the text can name, and a pattern for all spellings of its last word.
+    key: Option<(KeyName, Regex)>,
+}
 
 impl Needle {
     /// Maximum length in characters.
@@ -42,13 +50,25 @@ impl Needle {
         if !fits || text.contains(['\r', '\n']) {
             return None;
         }
-        let mut pattern = RegexBuilder::new(&regex::escape(text));
-        pattern.case_insensitive(true).build().ok().map(Self)
+        let compile =
+            |pattern: &str| RegexBuilder::new(pattern).case_insensitive(true).build().ok();
+        let is_name = text.trim().chars().all(|it| it.is_alphanumeric() || "._-[]".contains(it));
+        let key = KeyName::parse(text).filter(|_| is_name).and_then(|name| {
+            let letters = Vec::from_iter(name.last_word()?.chars().map(String::from));
+            Some((name, compile(&letters.join("[-_]*"))?))
+        });
+        Some(Self { text: compile(&regex::escape(text))?, key })
+    }
+
+    /// Returns the key, unless the text search finds every line that could define it.
+    fn key_for(&self, content: &[u8]) -> Option<&KeyName> {
+        let (name, word) = self.key.as_ref()?;
+        word.find_iter(content).any(|it| !self.text.is_match(it.as_bytes())).then_some(name)
     }
 
     /// Returns the first match at or after the offset `from`.
     fn find(&self, text: &[u8], from: usize) -> Option<Range<usize>> {
-        self.0.find_at(text, from).map(|found| found.range())
+        self.text.find_at(text, from).map(|found| found.range())
     }
 }
 
@@ -97,13 +117,16 @@ impl MatchedLine {
     }
 }
 
-/// Returns the first match in each line.
-fn lines<'a>(needle: &'a Needle, text: &'a [u8]) -> impl Iterator<Item = MatchedLine> + use<'a> {
+/// Returns the first match in each line. `find` returns the next match at or after an offset.
+fn lines(
+    text: &[u8],
+    mut find: impl FnMut(usize) -> Option<Range<usize>>,
+) -> impl Iterator<Item = MatchedLine> {
     // The offset up to which lines have been counted, and the line number there.
     let (mut counted, mut number) = (0, 1);
     let mut from = 0;
     std::iter::from_fn(move || {
-        let found = needle.find(text, from)?;
+        let found = find(from)?;
         let head = text.get(..found.start)?;
         let start = head.iter().rposition(is_line_ending).map_or(0, |at| at + 1);
         number += count_line_endings(text.get(counted..start)?);
@@ -132,8 +155,76 @@ pub(crate) struct LineMatches {
     pub(crate) matches: Vec<LineMatch>,
     /// The number of configs whose view hides all of their content.
     pub(crate) unsearched: usize,
+    /// The number of other configs whose view leaves out a secret or a comment.
+    pub(crate) masked: usize,
+    /// The number of configs that may define the key, but could not be parsed.
+    pub(crate) unparsed: usize,
     /// The cursor for the next call, or `None` if the search is complete.
     pub(crate) next: Option<GroupKey>,
+}
+
+impl LineMatches {
+    /// Searches one config.
+    fn add(
+        &mut self,
+        query: &LineQuery,
+        key: &GroupKey,
+        version: &ContentVersion,
+        masking: Option<&ConfigMasking>,
+    ) {
+        let LineQuery { needle, lines: max, .. } = query;
+        let (content, definitions) = match masking {
+            Some(masking) => self.read_view(needle, &masking.view(key.data_id(), version)),
+            None => (version.content.clone(), self.locate(needle, key, version)),
+        };
+        let name = key.data_id().as_bytes();
+        let named = needle.find(name, 0).map(|found| MatchedLine::new(None, name, found));
+        let text = named.into_iter().chain(lines(&content, |from| needle.find(&content, from)));
+        // The limit drops a definition before a match of the text.
+        let mut all: Vec<_> = text.take(*max).collect();
+        let mut definitions = definitions.into_iter();
+        for line in lines(&content, |from| definitions.find(|it| it.start >= from)).take(*max) {
+            if all.len() < *max && all.iter().all(|it| it.number != line.number) {
+                all.push(line);
+            }
+        }
+        all.sort_by_key(|it| it.number);
+        self.matches.extend(all.into_iter().map(|line| LineMatch {
+            key: key.clone(),
+            content_type: version.content_type,
+            line,
+            is_masked: masking.is_some(),
+        }));
+    }
+
+    /// Returns the text of a view, and where its `path = value` lines have the key.
+    fn read_view(&mut self, needle: &Needle, view: &MaskedView) -> (Bytes, Vec<Range<usize>>) {
+        self.unsearched += usize::from(view.hidden().is_some());
+        self.masked += usize::from(view.hidden().is_none() && view.is_partial());
+        let text = view.text();
+        let name = needle.key_for(text.as_bytes());
+        let definitions = line_column::lines(&text).filter_map(|(at, line)| {
+            let found = name?.find_in(line.split_once(" = ")?.0)?;
+            Some(at + found.start..at + found.end)
+        });
+        let definitions = definitions.collect();
+        (text.into(), definitions)
+    }
+
+    /// Returns where stored content defines the key.
+    fn locate(
+        &mut self,
+        needle: &Needle,
+        key: &GroupKey,
+        version: &ContentVersion,
+    ) -> Vec<Range<usize>> {
+        let format =
+            DocumentFormat::of(key.data_id(), version.content_type).filter(|it| it.has_keys());
+        let found = format
+            .and_then(|it| Some(needle.key_for(&version.content)?.locate(it, &version.content)));
+        self.unparsed += usize::from(matches!(found, Some(Err(_))));
+        found.and_then(Result::ok).unwrap_or_default()
+    }
 }
 
 /// Searches the configs that the caller may see, in key order. With an auditor, searches the stored
@@ -145,7 +236,7 @@ pub(crate) fn find(
     auditor: Option<&RevealAuditor<'_>>,
     cancellation: &Cancellation,
 ) -> LineMatches {
-    let LineQuery { needle, within, group, after, matches: max, lines: max_lines } = query;
+    let LineQuery { within, group, after, matches: max, .. } = query;
     let (mut found, mut bytes) = (LineMatches::default(), 0);
     let (started, mut is_late) = (Instant::now(), false);
     let bounds = KeyBounds { after: after.as_ref(), before: None };
@@ -156,32 +247,18 @@ pub(crate) fn find(
         let is_visible =
             group.as_ref().is_none_or(|it| it == key.group()) && caller.can_list_masked(key);
         if is_visible {
-            let name = key.data_id().as_bytes();
-            let named = needle.find(name, 0).map(|found| MatchedLine::new(None, name, found));
             if key.namespace() != namespace {
                 namespace = key.namespace();
                 secrets = NamespaceSecrets::load(state, namespace);
             }
             let auditor = auditor.filter(|_| caller.can(key, Action::Read));
             let masking = secrets.masking_for(caller, key).filter(|_| auditor.is_none());
-            let (mut content, content_type) = (entry.content(), entry.content_type());
-            bytes += content.len();
-            if let Some(masking) = &masking {
-                bytes += content.len() * PARSE_WEIGHT;
-                let version = ContentVersion { content, content_type };
-                let view = masking.view(key.data_id(), &version);
-                found.unsearched += usize::from(view.hidden().is_some());
-                content = view.text().into();
-                is_late = started.elapsed() > MAX_SCAN_TIME;
-            }
-            let (earlier, is_masked) = (found.matches.len(), masking.is_some());
-            let all = named.into_iter().chain(lines(needle, &content)).take(*max_lines);
-            found.matches.extend(all.map(|line| LineMatch {
-                key: key.clone(),
-                content_type,
-                line,
-                is_masked,
-            }));
+            let version =
+                ContentVersion { content: entry.content(), content_type: entry.content_type() };
+            bytes += version.content.len() * if masking.is_some() { 1 + PARSE_WEIGHT } else { 1 };
+            let earlier = found.matches.len();
+            found.add(query, key, &version, masking.as_ref());
+            is_late = started.elapsed() > MAX_SCAN_TIME;
             if let Some(auditor) = auditor.filter(|_| found.matches.len() > earlier) {
                 auditor.record(state, key);
             }
@@ -199,7 +276,6 @@ pub(crate) fn find(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use quorate_core::command::{
         Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
     };
@@ -218,7 +294,7 @@ mod tests {
             let cut = if is_truncated { "+" } else { "" };
             format!("{}:{column} {before}[{found}]{after}{cut}", number.unwrap_or_default())
         };
-        lines(&needle, text.as_bytes()).map(show).collect()
+        lines(text.as_bytes(), |from| needle.find(text.as_bytes(), from)).map(show).collect()
     }
 
     #[test]

@@ -343,6 +343,16 @@ pub(crate) fn diff(
     diff_configs(state, incoming, caller, &before, &after)
 }
 
+impl SecretComparison {
+    /// Decides whether a caller may learn that the secrets in versions of these configs are equal.
+    pub(super) fn of(caller: &Caller, before: &GroupKey, after: &GroupKey) -> Self {
+        let may_reveal = caller.can(before, Action::Read) && caller.can(after, Action::Read);
+        // The caller can put guesses on one side, in a config or gray release of their own.
+        let can_guess = before != after || caller.can_write(before);
+        if may_reveal || !can_guess { Self::Allowed } else { Self::Denied }
+    }
+}
+
 fn diff_configs<'a>(
     state: &State,
     incoming: &NamespaceSecrets,
@@ -351,11 +361,7 @@ fn diff_configs<'a>(
     after: &AllowedVersion<'a, Masked>,
 ) -> ContentDiff {
     let may_reveal = [before, after].iter().all(|side| caller.can(&**side.key, Action::Read));
-    // A caller who can put guesses on one side, in a config or gray release of their own, must not
-    // learn whether they equal the other side's secrets.
-    let can_guess = before.key != after.key || caller.can_write(&**before.key);
-    let comparison =
-        if may_reveal || !can_guess { SecretComparison::Allowed } else { SecretComparison::Denied };
+    let comparison = SecretComparison::of(caller, before.key, after.key);
     let operand = |side: &AllowedVersion<'a, Masked>| DiffOperand {
         data_id: side.key.data_id(),
         masking: NamespaceSecrets::load(state, side.key.namespace())

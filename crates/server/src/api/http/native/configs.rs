@@ -11,6 +11,7 @@ pub(crate) mod history;
 pub(crate) mod listeners;
 pub(crate) mod masked;
 pub(crate) mod promotion;
+pub(crate) mod replacement;
 pub(crate) mod search;
 pub(crate) mod validate;
 

@@ -15,7 +15,7 @@ use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
 };
 use crate::api::http::native::configs::{
-    self, gray, gray_changes, history, listeners, masked, promotion, search, validate,
+    self, gray, gray_changes, history, listeners, masked, promotion, replacement, search, validate,
 };
 use crate::api::http::native::events::{self, integrations, watch};
 use crate::api::http::native::locks::{self, held};
@@ -69,9 +69,11 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/clients" Native call!(listeners::of_config, QUERY), READ;
     GET Root "/quorate/v1/configs/diff" Native call!(masked::diff, QUERY), MASKED_READ;
     GET Root "/quorate/v1/configs/masking" Native call!(masked::rules, QUERY), MASKED_READ;
+    GET Root "/quorate/v1/configs/pairs" Native call!(promotion::pairs, QUERY), MASKED_LIST;
     POST Root "/quorate/v1/configs/promotion" Native call!(promotion::plan, QUERY), READ;
     GET Root "/quorate/v1/configs/readers" Native call!(usage::readers_of_one, QUERY), READ;
     POST Root "/quorate/v1/configs/readers" Native call!(usage::readers_of_many, SYNCED_COMMAND), READ;
+    POST Root "/quorate/v1/configs/replacement" Native call!(replacement::plan, QUERY), READ;
     GET Root "/quorate/v1/configs/rollouts" Native call!(rollouts::open_changes, PLAIN_QUERY), MASKED_LIST;
     GET Root "/quorate/v1/configs/view" Native call!(masked::view, QUERY), MASKED_READ;
     GET Root "/quorate/v1/counts" Native call!(me::counts, QUERY), MASKED_LIST;
@@ -116,6 +118,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/rollouts/{id}/resume" Native call!(rollouts::resume, ROLLOUT_WRITE), WRITE;
     POST Root "/quorate/v1/rollouts/{id}/revert" Native call!(rollouts::revert, ROLLOUT_WRITE), WRITE;
     GET Root "/quorate/v1/search" Native call!(search::search, QUERY), MASKED_LIST;
+    POST Root "/quorate/v1/search" Native call!(search::search_by_body, QUERY), MASKED_LIST;
     GET Root "/quorate/v1/series" Native call!(health::series, QUERY), read(Area::Metrics);
     GET Root "/quorate/v1/services" Native call!(services::list, QUERY), LIST;
     GET Root "/quorate/v1/services/callers" Native call!(usage::callers_of, QUERY), READ;

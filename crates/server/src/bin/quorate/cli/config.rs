@@ -3,6 +3,7 @@
 //! - [`args`]: the subcommands and their arguments.
 //! - [`publishing`], [`keys`], [`gray`], [`promote`]: publish content, single keys, gray releases and
 //!   the keys of another configuration.
+//! - [`search`], [`replace`]: find a text or a key, and change a value everywhere.
 //! - [`history`], [`rollback`], [`restore`]: show and return to earlier versions.
 //! - [`transfer`]: `quorate apply`, `config import` and `config export`.
 //! - [`diff`], [`omissions`], [`name_clashes`]: the diffs and warnings that these commands share.
@@ -16,16 +17,16 @@ mod name_clashes;
 pub(super) mod omissions;
 mod promote;
 pub(super) mod publishing;
+mod replace;
 pub(super) mod restore;
 pub(super) mod rollback;
+mod search;
 pub(crate) mod transfer;
 
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
-use quorate::api::native_types::config::{
-    ChangesResult, ConfigListenerPage, ConfigSummary, MatchList, SearchMatch,
-};
+use quorate::api::native_types::config::{ChangesResult, ConfigListenerPage, ConfigSummary};
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
@@ -209,9 +210,13 @@ impl ApiCommand for ConfigCommand {
             Self::Diff(args) => return history::diff(ctx, args).await,
             Self::Promote(args) => return correct_advice(promote::promote(ctx, &args).await),
             Self::Copy(args) => return correct_advice(promote::copy(ctx, &args).await),
-            Self::History { config, removed, limit } => {
-                history::history(ctx, config.resolve(ctx)?, removed, limit.rows).await?
-            }
+            Self::Replace(args) => return correct_advice(args.perform(ctx).await),
+            Self::History { config, key, removed, limit } => match (config.resolve(ctx)?, key) {
+                (Some(name), Some(key)) => {
+                    history::list::values(ctx, &name, &key, limit.rows).await?
+                }
+                (name, _) => history::list::changes(ctx, name, removed, limit.rows).await?,
+            },
             Self::Revert(args) => args.perform(ctx).await?,
             Self::Rollback(args) => {
                 args.warn_if_revert();
@@ -219,7 +224,7 @@ impl ApiCommand for ConfigCommand {
             }
             Self::Restore(args) => return args.perform(ctx).await,
             Self::Gray(args) => return args.command.perform(ctx).await,
-            Self::Search { text, limit } => search(ctx, &text, limit.rows).await?,
+            Self::Search { text, limit } => search::search(ctx, &text, limit.rows).await?,
             Self::Listeners(config) => listeners(ctx, &config.resolve(ctx)?).await?,
             Self::Readers { config, limit } => {
                 usage::readers(ctx, &config.resolve(ctx)?, limit.rows).await?
@@ -236,6 +241,7 @@ impl ApiCommand for ConfigCommand {
             Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } => Some(&args.note),
             Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
             Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
+            Self::Replace(args) => Some(&args.note),
             Self::Restore(args) => Some(&args.note),
             Self::Promote(args) => Some(&args.common.note),
             Self::Copy(args) => Some(&args.common.note),
@@ -257,6 +263,9 @@ impl ApiCommand for ConfigCommand {
     fn reads_input(&self) -> bool {
         if let Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } = self {
             return args.source.is_stdin();
+        }
+        if let Self::Replace(args) = self {
+            return args.reads_input();
         }
         if let Self::Diff(args) = self {
             return args.file.as_deref().is_some_and(text_file::is_stdin);
@@ -359,41 +368,6 @@ async fn delete(
     }
     let text = format!("deleted {} at revision {revision}\n", listed.join(", "));
     Ok(ctx.format_result(&response, text).into())
-}
-
-async fn search(ctx: &CommandContext, needle: &str, limit: usize) -> Result<String> {
-    let group = ctx.group();
-    let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
-    let (namespace, needle) = (ctx.namespace_query(), encoded(needle));
-    let filter = parameter("group", group.map(str::to_owned));
-    let path = format!("/quorate/v1/search?{namespace}{filter}text={needle}&lines=100&{reveal}");
-    let mut unsearched = 0;
-    let count = |page: &MatchList<_>| unsearched += page.unsearched.unwrap_or_default();
-    // Older servers ignore the group.
-    let RowList { rows, is_truncated } =
-        ctx.inspected_rows::<SearchMatch>(&path, limit, group, count).await?;
-    if unsearched > 0 {
-        let advice = if ctx.is_revealed { "--reveal" } else { "pass --reveal, which" };
-        print_error(&format!(
-            "warning: {} not searched, because masking hides the whole content; {advice} requires \
-             read permission",
-            pluralize(unsearched, "configuration")
-        ));
-    }
-    let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
-    omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);
-    Ok(ctx.format_rows(&rows, |rows| {
-        let line = |it: &Received<SearchMatch>| {
-            let line = it.line.map(|line| format!("{line}:")).unwrap_or_default();
-            let found = format!("{}{}{}", it.before, it.r#match, it.after);
-            row([format!("{}:{line}", ResourceName::from(&it.name)), found])
-        };
-        format!(
-            "{}{}",
-            table(&rows.iter().map(line).collect::<Vec<_>>()),
-            truncation_note(is_truncated)
-        )
-    }))
 }
 
 async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> {

@@ -13,6 +13,7 @@ pub(super) mod seen_namespaces;
 pub(super) mod watch_loop;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use anyhow::Result;
 use parking_lot::Mutex;
@@ -43,6 +44,8 @@ pub(super) struct CommandContext {
     pub(super) is_revealed: bool,
     /// The masking rules that have been fetched, by namespace.
     pub(super) secrets: Mutex<BTreeMap<String, NamespaceSecrets>>,
+    /// Whether the command has asked which applications its change does not reach.
+    pub(super) has_noted_reach: AtomicBool,
 }
 
 impl CommandContext {
@@ -59,6 +62,7 @@ impl CommandContext {
             emergency: None,
             is_revealed: false,
             secrets: Mutex::default(),
+            has_noted_reach: AtomicBool::new(false),
         })
     }
 
@@ -86,7 +90,7 @@ impl CommandContext {
         ResourceName::parse_service(&self.with_group(text), self.default_namespace())
     }
 
-    fn default_namespace(&self) -> &str {
+    pub(super) fn default_namespace(&self) -> &str {
         self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE)
     }
 

@@ -17,7 +17,7 @@ pub(crate) const CHANGES_PATH: &str = "/quorate/v1/changes";
 pub(crate) const MAX_CHANGES: usize = 1000;
 
 /// Maximum content bytes in a batch of several changes. Well below the server's request size limit.
-const MAX_BATCH_BYTES: usize = 16 << 20;
+pub(crate) const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// The request body. The server rejects unknown fields, so unused ones are omitted.
 #[derive(Default, Serialize)]

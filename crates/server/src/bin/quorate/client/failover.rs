@@ -11,6 +11,14 @@ use super::endpoints::ServerEndpoints;
 use super::url_prefix::MountError;
 use super::{ApiClient, ApiResponse, OutgoingRequest};
 
+/// The `POST` routes that write nothing, so that another node can be tried after any failure.
+const READS_WITH_BODY: [&str; 4] = [
+    "/quorate/v1/changes/reach",
+    "/quorate/v1/configs/promotion",
+    "/quorate/v1/configs/replacement",
+    "/quorate/v1/search",
+];
+
 /// The timeouts for one node.
 pub(super) struct NodeTimeouts {
     pub(super) connect: Duration,
@@ -39,7 +47,8 @@ impl ApiClient {
         outgoing: &OutgoingRequest<'_>,
     ) -> Result<ApiResponse> {
         let nodes = &self.endpoints.nodes;
-        let is_read = outgoing.method == Method::GET;
+        let route = outgoing.path.split('?').next().unwrap_or_default();
+        let is_read = outgoing.method == Method::GET || READS_WITH_BODY.contains(&route);
         let first = self.preferred.load(Ordering::Relaxed);
         let (mut errors, mut unavailable) = (Vec::new(), None);
         for (index, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {

@@ -6,7 +6,6 @@ use std::time::Instant;
 use bytes::Bytes;
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
-use quorate_core::model::history::Operation;
 use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
 
@@ -136,7 +135,7 @@ impl ReachSubject {
             }
             (Self::Revisions(all), _) => {
                 let writes = writes(state, all).filter(|it| held.contains(&it.key));
-                Box::new(writes.map(|it| (it.key.clone(), written_sides(state, it))))
+                Box::new(writes.map(|it| (it.key.clone(), versions::around(state, it))))
             }
             (Self::Rollout(_), Some(stored)) => {
                 let sides = query::versions(state, stored).map(|versions| {
@@ -161,19 +160,6 @@ fn writes<'a>(state: &'a State, all: &'a BTreeSet<u64>) -> impl Iterator<Item = 
         later.take_while(|it| it.revision.0 == *revision)
     });
     entries.filter(|it| it.gray_name().is_none()).map(|it| &**it)
-}
-
-fn written_sides(state: &State, entry: &HistoryEntry) -> Option<ChangeSides> {
-    // An entry stores the version that its write replaced, unless it is a creation.
-    let stored = versions::content(state, &entry.key, &VersionSelector::History(entry.id)).ok()?;
-    Some(match entry.operation {
-        Operation::Insert => [None, stored],
-        Operation::Delete => [stored, None],
-        Operation::Update => {
-            let after = versions::received(state, &entry.key, Some(entry.revision.0), None)?;
-            [stored, Some(after.content)]
-        }
-    })
 }
 
 impl DraftContent {

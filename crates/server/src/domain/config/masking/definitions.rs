@@ -8,6 +8,7 @@ use crate::document::error::UnreadableContent;
 use crate::document::flat::FlatContent;
 use crate::document::format::DocumentFormat;
 use crate::document::keys::{KeyedText, KeyedValue};
+use crate::document::profiles::is_activation;
 use crate::document::readers;
 
 /// The definition of one leaf key. A list is one value.
@@ -24,6 +25,10 @@ pub(crate) struct KeyDefinition {
     /// The condition that activates the key's document, or "".
     pub(crate) profile: String,
     pub(crate) value: String,
+    /// Whether masking has hidden a part of the name, the profile or the value.
+    pub(crate) is_secret: bool,
+    /// Whether `value` shows the items of a list.
+    pub(crate) is_list: bool,
 }
 
 /// Returns a name in the form of [`KeyDefinition::id`]. Spring also flattens JSON into properties.
@@ -31,7 +36,7 @@ pub(crate) fn key_id(name: &str) -> String {
     DocumentFormat::Yaml.bound_name(name)
 }
 
-/// Returns the definitions in the order of the text, or `None` for a format without keys. Runs the
+/// Returns the definitions in the order of the text, or `None` for content without keys. Runs the
 /// parser on the calling thread.
 ///
 /// # Errors
@@ -49,7 +54,7 @@ pub(crate) fn definitions(
     if let Some(reason) = view.as_ref().and_then(MaskedView::hidden) {
         return Err(reason);
     }
-    read(format, version, view.as_ref()).map(Some).map_err(|error| match error {
+    read(format, version, view.as_ref()).map_err(|error| match error {
         UnreadableContent::Malformed => HiddenReason::Unparsable,
         UnreadableContent::TooLarge => HiddenReason::TooLarge,
     })
@@ -59,26 +64,31 @@ fn read(
     format: Option<DocumentFormat>,
     version: &ContentVersion,
     view: Option<&MaskedView>,
-) -> Result<Vec<KeyDefinition>, UnreadableContent> {
+) -> Result<Option<Vec<KeyDefinition>>, UnreadableContent> {
     let tree = readers::tree(format, &version.content)?;
+    if tree.is_list() {
+        return Ok(None);
+    }
     let flat = FlatContent::new(&tree)?;
     let keyed = KeyedText::new(&flat, &version.text())?;
-    let (activations, values): (Vec<_>, Vec<_>) =
-        keyed.in_order().into_iter().partition(|(key, _)| key.is_activation());
-    // A profile is a value too, which a rule can mask.
-    let mut profiles = activations.iter().flat_map(|(_, value)| &value.parts);
-    let has_secret_profile = profiles
-        .any(|it| view.is_some_and(|view| view.line(it.index).is_none_or(|it| it.is_secret)));
+    let has_secret_profile = view.is_some_and(|view| has_secret_profile(&flat, view));
     let mut all = Vec::new();
-    for (key, value) in values {
+    for (key, value) in keyed.in_order().into_iter().filter(|(key, _)| !key.is_activation()) {
         let mut definition =
             describe(&flat, view, &key.profile, value).ok_or(UnreadableContent::Malformed)?;
         if has_secret_profile && !key.profile.is_empty() {
             PLACEHOLDER.clone_into(&mut definition.profile);
+            definition.is_secret = true;
         }
         all.push(definition);
     }
-    Ok(all)
+    Ok(Some(all))
+}
+
+/// Returns whether the view masks a profile, which is a value too.
+pub(crate) fn has_secret_profile(flat: &FlatContent<'_>, view: &MaskedView) -> bool {
+    let mut profiles = flat.values.iter().enumerate().filter(|(_, it)| is_activation(&it.path));
+    profiles.any(|(index, _)| view.line(index).is_none_or(|it| it.is_secret))
 }
 
 fn describe(
@@ -91,6 +101,7 @@ fn describe(
     let key = first.path.get(..first.key_bytes)?;
     let mut name = key;
     let mut items = Vec::new();
+    let mut is_list = false;
     for part in &value.parts {
         let (path, shown) = match view {
             Some(view) => view.line(part.index).map(|line| (line.path, line.shown))?,
@@ -100,6 +111,7 @@ fn describe(
             name = path;
             ""
         });
+        is_list |= !position.is_empty();
         items.push(if position.is_empty() {
             shown.to_owned()
         } else {
@@ -115,6 +127,8 @@ fn describe(
         is_name_masked: name != key,
         profile: profile.to_owned(),
         value: items.join(", "),
+        is_secret: value.parts.iter().filter_map(|it| view?.line(it.index)).any(|it| it.is_secret),
+        is_list,
     })
 }
 

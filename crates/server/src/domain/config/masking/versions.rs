@@ -5,8 +5,8 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::GrayRelease;
-use quorate_core::model::history::HistoryPayload;
-use quorate_core::store::State;
+use quorate_core::model::history::{HistoryPayload, Operation};
+use quorate_core::store::{HistoryEntry, State};
 use serde::{Deserialize, Serialize};
 
 use super::view::HiddenReason;
@@ -204,6 +204,24 @@ pub(in crate::domain) fn received(
     });
     let mut all = formal.map(FoundVersion::from_formal).into_iter().chain(grays).chain(earlier);
     all.find(|it| md5.map_or(revision == Some(it.metadata.revision), |md5| md5 == it.md5.0))
+}
+
+/// Returns the versions before and after the write of a config, if both are still stored. The
+/// calling code must have authorized the key.
+pub(in crate::domain) fn around(
+    state: &State,
+    entry: &HistoryEntry,
+) -> Option<[Option<ContentVersion>; 2]> {
+    // An entry stores the version that its write replaced, unless it is a creation.
+    let stored = content(state, &entry.key, &VersionSelector::History(entry.id)).ok()?;
+    Some(match entry.operation {
+        Operation::Insert => [None, stored],
+        Operation::Delete => [stored, None],
+        Operation::Update => {
+            let after = received(state, &entry.key, Some(entry.revision.0), None)?;
+            [stored, Some(after.content)]
+        }
+    })
 }
 
 /// Returns a version as the caller may see it without revealing secrets.

@@ -199,6 +199,11 @@ impl MaskedView {
         Some(ViewLine { path: &at.path, shown, is_secret: secret.is_some() })
     }
 
+    /// Returns whether the view leaves out a secret or a comment.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.has_comments || self.has_secrets()
+    }
+
     pub(crate) fn has_secrets(&self) -> bool {
         self.entries.iter().any(|it| it.secret.is_some())
     }

@@ -92,6 +92,21 @@ pub(crate) fn list(
         .collect()
 }
 
+/// Iterates over the contents that an open rollout will publish.
+pub(crate) fn open_contents(
+    state: &State,
+    stored: &StoredRollout,
+) -> impl Iterator<Item = (GroupKey, ContentVersion)> {
+    storage::contents(state, stored.rollout.id).into_iter().flatten().filter_map(
+        |item| match item {
+            ChangeItem::Publish(Publish { key, content, content_type, .. }) => {
+                Some((key, ContentVersion { content, content_type }))
+            }
+            ChangeItem::Remove(_) => None,
+        },
+    )
+}
+
 /// The content and metadata on one side of a change.
 #[derive(Debug)]
 pub(crate) struct ChangeSide {

@@ -12,6 +12,7 @@ use crate::api::native_types::reach::{
 use crate::api::params;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
+use crate::domain::applications::clients::ClientFilter;
 use crate::domain::applications::model::holdings;
 use crate::domain::applications::reach;
 use crate::domain::applications::reach::notes::ReachReport;
@@ -98,15 +99,14 @@ pub(crate) async fn keys(request: NativeRequest) -> NativeResult<Json<ReceivedKe
     let parameters = &request.parameters()?;
     let client = parameters.text("client")?;
     let client = client.ok_or_else(|| bad_request("the client parameter is required"))?;
-    let namespace = parameters.namespace()?.map(|id| id.as_str().to_owned());
+    let filter = ClientFilter {
+        client: client.trim().to_owned(),
+        application: parameters.text("application")?.unwrap_or_default().trim().to_lowercase(),
+        namespace: parameters.namespace()?.map(|id| id.as_str().to_owned()),
+        ..ClientFilter::default()
+    };
     let actor = parameters.is_reveal()?.then(|| request.actor());
-    let holders = received_keys::find_holders(
-        &app.node,
-        request.caller(),
-        client.trim().to_owned(),
-        namespace,
-    )
-    .await;
+    let holders = received_keys::find_holders(&app.node, request.caller(), filter).await;
     let state = request.snapshot();
     let deadline = app.deadline().into_std();
     let listed = app.scan_documents(move |app, _| {
@@ -138,6 +138,7 @@ pub(crate) mod docs {
             "List the keys that clients have received",
         )
         .param(client.required())
+        .param(Param::text("application", "Text in the application name"))
         .param(Param::text("namespace", "Selects only the clients that use this namespace"))
         .param(Param::reveal())
         .response(200, "The keys of the running clients, with their secrets masked")

@@ -1,25 +1,36 @@
 //! Lists the history of all configurations.
 
+use std::time::{Duration, Instant};
+
 use quorate_core::command::Cause;
+use quorate_core::key::GroupKey;
 use quorate_core::model::history::Operation;
 use quorate_core::time::Revision;
 
-use crate::api::http::native::pipeline::parameters::invalid_cursor;
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
+use crate::api::http::native::pipeline::parameters::{invalid_cursor, key_name};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
+use crate::audit::{Actor, AuditLog};
+use crate::auth::{Allowed, Caller, Masked, Read};
+use crate::document::key_name::KeyName;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
+use crate::domain::config::key_history::{self, TouchQuery};
 use crate::domain::config::kind::ConfigKind;
+use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
+const MAX_COMPARISON_TIME: Duration = Duration::from_secs(2);
 
 /// Lists config changes.
 pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryList>> {
     let state = request.snapshot();
+    let keys = KeyListing::parse(&request)?;
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
     let like = |name| {
@@ -47,22 +58,90 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryLis
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
     };
-    let ((records, next), located) = request
+    let ((records, next), located, state) = request
         .scan(move |_, cancellation| {
             let located = at
                 .map(|(key, at)| version_at(&state, &key, Revision(at)).map(|it| to_location(&it)));
-            (history::scan_page(&state, &caller, &filter, cancellation), located)
+            (history::scan_page(&state, &caller, &filter, cancellation), located, state)
         })
         .await?;
     // `total` is the number of changes that the revision made. A client that receives fewer entries
     // knows that the others have expired or that it may not read them.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
-    request.reply(&HistoryList {
+    let list = HistoryList {
         records: records.iter().map(to_row).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
         version_at: located.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
-    })
+        oldest: None,
+    };
+    let Some(keys) = keys else { return request.reply(&list) };
+    let job =
+        request.app.scan_documents(move |app, _| keys.add_to(list, &records, &state, &app.audit));
+    request.reply(&job.await.map_err(scan_failed)?)
+}
+
+/// A request for the keys that each listed change touched.
+struct KeyListing {
+    caller: Caller,
+    /// The config, if the request names exactly one.
+    config: Option<Allowed<Masked, GroupKey>>,
+    only: Option<KeyName>,
+    revealer: Option<Actor>,
+}
+
+impl KeyListing {
+    fn parse(request: &NativeRequest) -> NativeResult<Option<Self>> {
+        let parameters = request.parameters()?;
+        let only = parameters.text("key")?.as_deref().map(key_name).transpose()?;
+        if only.is_none() && !parameters.choice("keys", [("false", false), ("true", true)])? {
+            return Ok(None);
+        }
+        let caller = request.caller().clone();
+        let revealer = parameters.is_reveal()?.then(|| request.actor());
+        // Without a namespace, the list covers all of them.
+        let key = parameters.namespace()?.map(|_| parameters.key());
+        let key = match key.unwrap_or_else(|| Err(bad_request("key requires a namespace"))) {
+            key if only.is_some() => Some(key?),
+            key => key.ok().filter(|key| caller.can_list_masked(key)),
+        };
+        if let Some(key) = key.as_ref().filter(|_| only.is_some() && revealer.is_some()) {
+            caller.authorize::<Read, _>(key.clone())?;
+        }
+        let config = key.map(|key| caller.authorize_masked(key)).transpose()?;
+        Ok(Some(Self { caller, config, only, revealer }))
+    }
+
+    /// Adds the keys to each row, and ends the page early if that takes too long. Blocking.
+    fn add_to(
+        self,
+        mut list: HistoryList,
+        entries: &[LoadedEntry],
+        state: &QuerySnapshot,
+        audit: &AuditLog,
+    ) -> HistoryList {
+        let started = Instant::now();
+        let auditor = self.revealer.map(|actor| RevealAuditor { audit, actor });
+        let query = TouchQuery {
+            caller: &self.caller,
+            only: self.only.as_ref(),
+            auditor: auditor.as_ref(),
+        };
+        list.oldest = self.config.and_then(|key| key_history::oldest_change(state, &key));
+        for (row, (entry, _)) in std::mem::take(&mut list.records).into_iter().zip(entries) {
+            let touched = query.compare(state, entry);
+            if query.only.is_none()
+                || touched.as_ref().is_some_and(|it| it.total > 0 || it.unknown.is_some())
+            {
+                list.records.push(HistoryRow { touched, ..row });
+            }
+            if started.elapsed() >= MAX_COMPARISON_TIME {
+                list.next = Some(entry.id.to_string());
+                break;
+            }
+        }
+        list
+    }
 }
 
 /// Keeps only the location of a version, because the caller may lack permission for its content.
@@ -112,6 +191,7 @@ fn to_row((entry, summary): &LoadedEntry) -> HistoryRow {
         cause: cause.map(str::to_owned),
         rollback_of,
         note: source.map(|source| source.note.clone()),
+        touched: None,
     }
 }
 
@@ -141,6 +221,13 @@ pub(crate) mod docs {
             "Also locate the version that one config had at this revision. Requires group \
              and dataId without wildcards.",
         ))
+        .param(Param::flag("keys", "Also list the keys that each change touched").default(false))
+        .param(Param::text(
+            "key",
+            "List only the changes that may have touched this key or one below it, with the values. \
+             Requires namespace, and group and dataId without wildcards.",
+        ))
+        .param(Param::reveal())
         .param(Param::bounded(
             "limit",
             DEFAULT_AND_MAX_LIMIT,

@@ -1,6 +1,7 @@
-//! Plans the promotion of keys from one config to another.
+//! Plans the promotion of keys from one config to another, and finds its target.
 
 use hyper::StatusCode;
+use quorate_core::key::NamespaceId;
 
 use crate::api::http::native::pipeline::reply::{
     Json, NativeResult, bad_request, error_response, scan_failed,
@@ -13,6 +14,7 @@ use crate::api::params;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
 use crate::domain::config::masking::RevealAuditor;
+use crate::domain::config::profile_pairs::{self, ProfilePairs};
 use crate::domain::config::promotion::KeyPromotion;
 use crate::domain::config::promotion::plan::PromotionPlan;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
@@ -57,10 +59,39 @@ fn parse_and_plan(
     Ok(plan)
 }
 
+/// Lists the configs of two namespaces that correspond under different names.
+pub(crate) async fn pairs(request: NativeRequest) -> NativeResult<Json<ProfilePairs>> {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let parameters = &request.parameters()?;
+    let namespace = |name| {
+        NamespaceId::parse_or_public(&parameters.text(name)?.unwrap_or_default())
+            .map_err(|reason| bad_request(&format!("invalid {name}: {reason}")))
+    };
+    let namespaces = [namespace("namespace")?, namespace("toNamespace")?];
+    request
+        .reply(&request.scan(move |_, _| profile_pairs::find(&state, &caller, &namespaces)).await?)
+}
+
 #[cfg(test)]
 pub(crate) mod docs {
     use super::*;
     use crate::api::http::native::openapi::prelude::*;
+
+    pub(crate) fn pairs() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "listConfigPairs",
+            "Pair the configs that are named after their namespaces",
+        )
+        .details(
+            "Pairs STEM-SUFFIX.EXT files whose suffixes are the IDs or display names of their \
+                 namespaces, if neither has a counterpart of the same name and the pair is unique.",
+        )
+        .param(Param::text("namespace", "Source namespace").default("public"))
+        .param(Param::text("toNamespace", "Target namespace").default("public"))
+        .response(200, "The pairs among the configs that the caller may see")
+    }
 
     pub(crate) fn plan() -> OperationSpec {
         OperationSpec::new(

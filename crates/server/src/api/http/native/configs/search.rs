@@ -3,7 +3,7 @@
 use crate::api::http::native::pipeline::parameters::encode_cursor;
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::native_types::config::{MatchList, SearchMatch};
+use crate::api::native_types::search::{MatchList, SearchMatch, SearchText};
 use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
 use crate::domain::config::masking::RevealAuditor;
 
@@ -14,14 +14,23 @@ const LINE_LIMITS: (usize, usize) = (5, 100);
 
 /// Searches data IDs and config content.
 pub(crate) async fn search(request: NativeRequest) -> NativeResult<Json<MatchList>> {
+    find(&request, &request.parameters()?.text("text")?.unwrap_or_default()).await
+}
+
+/// Like [`search`], but keeps the text out of the URL.
+pub(crate) async fn search_by_body(request: NativeRequest) -> NativeResult<Json<MatchList>> {
+    let SearchText { text } = request.json()?;
+    find(&request, if text.trim().is_empty() { "" } else { &text }).await
+}
+
+async fn find(request: &NativeRequest, text: &str) -> NativeResult<Json<MatchList>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let actor = request.actor();
     let parameters = &request.parameters()?;
-    let text = parameters.text("text")?.unwrap_or_default();
     let allowed = || format!("text must be a single line of 1 to {} characters", Needle::MAX_CHARS);
     let query = LineQuery {
-        needle: Needle::new(&text).ok_or_else(|| bad_request(&allowed()))?,
+        needle: Needle::new(text).ok_or_else(|| bad_request(&allowed()))?,
         within: parameters.namespace()?,
         group: parameters.text("group")?.map(String::from),
         after: parameters.after()?,
@@ -38,6 +47,8 @@ pub(crate) async fn search(request: NativeRequest) -> NativeResult<Json<MatchLis
     request.reply(&MatchList {
         matches,
         unsearched: Some(found.unsearched).filter(|count| *count > 0),
+        masked: Some(found.masked).filter(|count| *count > 0),
+        unparsed: Some(found.unparsed).filter(|count| *count > 0),
         next: found.next.as_ref().map(encode_cursor),
     })
 }
@@ -64,15 +75,23 @@ pub(crate) mod docs {
     use crate::api::http::native::openapi::prelude::*;
 
     pub(crate) fn search() -> OperationSpec {
-        OperationSpec::new(
-            Tag::Configs,
-            "searchConfigs",
-            "Search data IDs and config content, ignoring case",
+        let summary = "Search data IDs and config content, ignoring case";
+        let text =
+            Param::text("text", "Text or key to search for: a single line of 1 to 256 characters");
+        with_options(
+            OperationSpec::new(Tag::Configs, "searchConfigs", summary).param(text.required()),
         )
-        .param(
-            Param::text("text", "Text to search for: a single line of 1 to 256 characters")
-                .required(),
+    }
+
+    pub(crate) fn search_by_body() -> OperationSpec {
+        let summary = "Search without the text in the URL, which proxies log";
+        with_options(
+            OperationSpec::new(Tag::Configs, "searchConfigsByBody", summary).body::<SearchText>(),
         )
+    }
+
+    fn with_options(operation: OperationSpec) -> OperationSpec {
+        operation
         .param(Param::namespace_filter())
         .param(Param::text("group", "Search only this group"))
         .param(Param::bounded(

@@ -11,6 +11,7 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::params;
 use crate::api::state::App;
 use crate::codec::form::{Form, FormError, FormParams};
+use crate::document::key_name::KeyName;
 use crate::domain::config::await_consistency;
 use crate::domain::config::kind::ConfigKind;
 
@@ -145,6 +146,15 @@ pub(crate) fn service_key(namespace: &str, group: &str, name: &str) -> NativeRes
     named.map_err(|reason| bad_request(&reason.explained().to_string()))?;
     let namespace = if namespace.trim().is_empty() { PUBLIC_NAMESPACE } else { namespace };
     ServiceKey::new(namespace, group, name).map_err(|reason| bad_request(&reason.to_string()))
+}
+
+/// Parses the name of a key in a config's content.
+pub(crate) fn key_name(text: &str) -> NativeResult<KeyName> {
+    const MAX_BYTES: usize = 1024;
+    let name = Some(text).filter(|it| it.len() <= MAX_BYTES).and_then(KeyName::parse);
+    name.ok_or_else(|| {
+        bad_request(&format!("key must be a path of 1 to {MAX_BYTES} bytes, such as db.url"))
+    })
 }
 
 pub(crate) fn malformed(reason: FormError) -> EarlyResponse {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate::api::native_types::config::ConfigName;
@@ -53,11 +54,14 @@ impl CommandContext {
         self.note_reach(ReachRequest::Drafts(changes.iter().map(draft).collect())).await;
     }
 
-    /// Fetches and prints the notes. Returns `None` if the server did not provide them.
+    /// Fetches and prints the notes, once per command. Returns them if the server provided them.
     pub(in crate::cli) async fn note_reach(
         &self,
         mut request: ReachRequest,
     ) -> Option<ReachReport> {
+        if self.has_noted_reach.swap(true, Ordering::Relaxed) {
+            return None;
+        }
         let mut path = PATH.to_owned();
         let is_cut = match &mut request {
             ReachRequest::Configs(all) => cut(all, MAX_REACH_CONFIGS)?,

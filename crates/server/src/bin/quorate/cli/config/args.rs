@@ -10,6 +10,7 @@ use self::content::{ConfigNameArg, OptionalConfigNameArg, SourceArgs};
 use super::diff::args::DiffArgs;
 use super::gray::args::GrayArgs;
 use super::promote::args::{CopyConfigArgs, PromoteKeysArgs};
+use super::replace::args::ReplaceArgs;
 use super::restore::args::ConfigRestoreArgs;
 use super::rollback::args::RollbackArgs;
 use super::transfer::args::{ExportArgs, ImportArgs};
@@ -56,6 +57,8 @@ pub(in crate::cli) enum ConfigCommand {
         #[arg(value_name = "PATH=VALUE")]
         assignments: Vec<String>,
     },
+    /// Change one value, such as a password, wherever a namespace defines it
+    Replace(Box<ReplaceArgs>),
     /// Create a configuration; fail if it already exists
     #[command(visible_alias = "add")]
     Create(PublishArgs),
@@ -86,7 +89,7 @@ pub(in crate::cli) enum ConfigCommand {
         #[command(flatten)]
         note: NoteFlag,
     },
-    /// Show the last change, or compare with a file, revision or other configuration
+    /// Show the last change, or compare with a file, revision, configuration or namespace
     Diff(DiffArgs),
     /// Promote selected keys to another namespace, which keeps its other values and its comments
     #[command(override_usage = "\
@@ -103,6 +106,9 @@ pub(in crate::cli) enum ConfigCommand {
     History {
         #[command(flatten)]
         config: OptionalConfigNameArg,
+        /// List the values of this key, such as db.url, or db.url@prod for a Spring profile
+        #[arg(long, value_name = "PATH", requires = "name", conflicts_with = "removed")]
+        key: Option<String>,
         /// List only deleted configurations
         #[arg(long, alias = "deleted")]
         removed: bool,
@@ -143,7 +149,7 @@ pub(in crate::cli) enum ConfigCommand {
     Gray(GrayArgs),
     /// Search the content and data IDs of configurations
     Search {
-        /// Text to find (case-insensitive)
+        /// Text to find (case-insensitive), or a key in any spelling, such as db.pool.max-size
         text: String,
         #[command(flatten)]
         limit: LimitFlag,

@@ -2,6 +2,7 @@
 
 pub(super) mod args;
 pub(in crate::cli) mod masked_diff;
+pub(super) mod namespaces;
 
 use std::io::IsTerminal;
 use std::time::Duration;

@@ -1,27 +1,26 @@
-//! Lists and compares earlier versions of configurations.
+//! Reads and compares earlier versions of configurations.
 //!
 //! A history entry stores the version that its change replaced. An entry for a creation stores the
 //! new version.
+
+pub(super) mod list;
 
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use quorate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
-use quorate::codec::date::iso8601;
-use quorate::codec::form::encoded;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::diff::args::DiffArgs;
 use super::diff::masked_diff::{LocalSide, StoredSide};
+use super::diff::namespaces;
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::CommandContext;
-use crate::cli::context::paging::RowList;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, error_status};
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{or_dash, plain_text, row, table, truncation_note};
 use crate::terminal::text_file;
 
 /// The version that a history entry stores.
@@ -180,8 +179,13 @@ enum DiffTarget {
 
 /// Runs `config diff`. The result has exit code 1 if there are differences.
 pub(super) async fn diff(ctx: &CommandContext, args: DiffArgs) -> Result<CommandOutput> {
+    let Some(name) = &args.name else {
+        let [from, to] = [&args.namespaces.from, &args.namespaces.to]
+            .map(|it| it.as_deref().unwrap_or_default());
+        return namespaces::compare(ctx, from, to).await;
+    };
     if args.namespaces.to.is_some() {
-        let [from, to] = args.namespaces.resolve(ctx, &args.config.name, None)?;
+        let [from, to] = args.namespaces.resolve(ctx, name, None)?;
         return compare(ctx, &from, DiffTarget::Config(to.to_string())).await;
     }
     let target = match (args.other, args.file, args.revision) {
@@ -190,7 +194,7 @@ pub(super) async fn diff(ctx: &CommandContext, args: DiffArgs) -> Result<Command
         (.., Some(revision)) => DiffTarget::Revision(revision),
         (None, None, None) => DiffTarget::Last,
     };
-    compare(ctx, &args.config.resolve(ctx)?, target).await
+    compare(ctx, &ctx.name(name)?, target).await
 }
 
 async fn compare(
@@ -307,42 +311,4 @@ async fn diff_masked_views(
         Some(entry) => format!("history:{}", entry.id),
     };
     ctx.stored_diff(StoredSide { name, label: &label, version: &version }, current).await.map(Some)
-}
-
-/// Runs `config history`.
-pub(super) async fn history(
-    ctx: &CommandContext,
-    name: Option<ResourceName>,
-    only_deleted: bool,
-    limit: usize,
-) -> Result<String> {
-    let filter = match (name, ctx.group()) {
-        (Some(name), _) => format!("{}&", name.query("dataId")),
-        (None, Some(group)) => format!("{}group={}&", ctx.namespace_query(), encoded(group)),
-        (None, None) => ctx.namespace_query(),
-    };
-    let deleted = if only_deleted { "removed=true&" } else { "" };
-    let path = format!("/quorate/v1/history?{filter}{deleted}");
-    let RowList { rows, is_truncated } = ctx.rows::<HistoryRow>(&path, limit).await?;
-    Ok(ctx.format_rows(&rows, |rows| {
-        let mut lines =
-            vec![row(["ID", "REVISION", "TIME", "BY", "ADDRESS", "CHANGE", "NAME", "NOTE"])];
-        lines.extend(rows.iter().map(|it| {
-            let gray = it.gray_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-            let [user, address] = [&it.user, &it.address]
-                .map(|text| or_dash(text.as_deref().unwrap_or_default()).to_owned());
-            let note = it.note.clone().unwrap_or_default();
-            row([
-                it.id.to_string(),
-                it.revision.to_string(),
-                iso8601(it.time),
-                user,
-                address,
-                plain_text(&it.operation),
-                format!("{}{gray}", config_of(it)),
-                note,
-            ])
-        }));
-        format!("{}{}", table(&lines), truncation_note(is_truncated))
-    }))
 }

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::promotion::PromotionRequest;
+use quorate::codec::shell;
 use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate::domain::config::masking::view::PLACEHOLDER;
 use quorate::domain::config::promotion::plan::{
@@ -19,6 +20,7 @@ use serde_json::{Map, Value, json};
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
 use super::diff::masked_diff::render;
+use super::diff::namespaces;
 use super::publishing;
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};
@@ -119,6 +121,9 @@ impl SourceTargetArgs {
 pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Result<CommandOutput> {
     let ComparedConfigs { from, to, source, target, plan } =
         args.common.compare(ctx, args.selection()).await?;
+    if args.common.target.is_none() && target.content().is_none() {
+        warn_about_pair(ctx, args, &from, &to).await;
+    }
     if let Some(obstacle) = &plan.obstacle {
         bail!("cannot promote {from} to {to} by key: {obstacle}. {}", report::advice(obstacle));
     }
@@ -159,6 +164,25 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         output.text = pretty_json(&result);
     }
     Ok(output)
+}
+
+/// Warns if the target namespace has the source's counterpart under another name. The warning is
+/// advisory, so a failed request does not affect the command.
+async fn warn_about_pair(
+    ctx: &CommandContext,
+    args: &PromoteKeysArgs,
+    from: &ResourceName,
+    to: &ResourceName,
+) {
+    let pairs = namespaces::pairs(ctx, &from.namespace, &to.namespace).await.unwrap_or_default();
+    let Some(paired) = pairs.get(from) else { return };
+    let [source, target] = [from, paired].map(|it| shell::quote(&it.to_string()));
+    let dry_run = if args.common.dry_run || args.output_file.is_some() { " --dry-run" } else { "" };
+    print_error(&format!(
+        "warning: the target {to} is a new configuration, although {paired} exists. To promote to \
+         that one, run: quorate config promote {source} {target}{}{dry_run}",
+        args.selection_flags()
+    ));
 }
 
 /// Writes the result of a promotion. It is based on the server's target, so it lacks any other

@@ -228,12 +228,18 @@ fn published(
     name: &ResourceName,
     result: &Received<ChangesResult>,
 ) -> String {
+    let revision = plain_text(&result.revision);
+    let delivery = delivery(result);
+    ctx.format_result(result, format!("{verb} {name} at revision {revision}{delivery}\n"))
+}
+
+/// Returns the clause about the clients that received a change, or "" if the command did not wait.
+pub(super) fn delivery(result: &ChangesResult) -> String {
     let delivery = result.listeners.as_ref().map(|it| {
         let held_back = held_back(result).map(|text| format!("; {text}")).unwrap_or_default();
         format!("; received by {} of {} clients{held_back}", it.reached, it.total)
     });
-    let (revision, delivery) = (plain_text(&result.revision), delivery.unwrap_or_default());
-    ctx.format_result(result, format!("{verb} {name} at revision {revision}{delivery}\n"))
+    delivery.unwrap_or_default()
 }
 
 /// Describes the clients that gray releases keep from receiving a change, if a wait found any.

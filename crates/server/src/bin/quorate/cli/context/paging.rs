@@ -2,8 +2,9 @@
 
 use anyhow::Result;
 use quorate::api::native_types::config::{
-    ConfigList, ConfigSummary, GrayPage, GrayRow, HistoryList, HistoryRow, MatchList, SearchMatch,
+    ConfigList, ConfigSummary, GrayPage, GrayRow, HistoryList, HistoryRow,
 };
+use quorate::api::native_types::search::{MatchList, SearchMatch};
 use quorate::api::native_types::service::{InstanceList, InstanceRow, ServiceList, ServiceRow};
 use quorate::codec::form::encoded;
 use serde::de::DeserializeOwned;
@@ -140,13 +141,23 @@ impl CommandContext {
         group: Option<&str>,
         mut inspect: impl FnMut(&T::Page),
     ) -> Result<RowList<T>> {
+        let fetch = async |path: String| self.server.get_json(&path).await.inspect(&mut inspect);
+        self.rows_from(path, limit, group, fetch).await
+    }
+
+    /// Like [`Self::rows_in_group`], but `fetch` sends the request for each page.
+    pub(in crate::cli) async fn rows_from<T: ListRow>(
+        &self,
+        path: &str,
+        limit: usize,
+        group: Option<&str>,
+        mut fetch: impl AsyncFnMut(String) -> Result<T::Page>,
+    ) -> Result<RowList<T>> {
         let (mut rows, mut after) = (Vec::new(), String::new());
         loop {
             let size =
                 if group.is_some() { PAGE_SIZE } else { (limit - rows.len()).min(PAGE_SIZE) };
-            let page: T::Page = self.server.get_json(&format!("{path}limit={size}{after}")).await?;
-            inspect(&page);
-            let (page, next) = T::split(page);
+            let (page, next) = T::split(fetch(format!("{path}limit={size}{after}")).await?);
             rows.extend(page.into_iter().filter(|row| group.is_none() || row.group() == group));
             if let Some(next) = next.as_ref().filter(|_| rows.len() < limit) {
                 after = format!("&after={}", encoded(next));

@@ -82,7 +82,7 @@ impl CommandContext {
         Ok(self.namespace_secrets(&name.namespace).await?.masking(&name.group, &name.name))
     }
 
-    async fn namespace_secrets(&self, namespace: &str) -> Result<NamespaceSecrets> {
+    pub(super) async fn namespace_secrets(&self, namespace: &str) -> Result<NamespaceSecrets> {
         let cached = self.secrets.lock().get(namespace).cloned();
         let secrets = match cached {
             Some(secrets) => secrets,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args};
+use quorate::codec::shell;
 use quorate::domain::config::promotion::plan::KeySelection;
 
 use crate::cli::args::data::NoteFlag;
@@ -16,7 +17,7 @@ use crate::client::resource_name::ResourceName;
 pub(crate) struct NamespacePair {
     /// ID of the source namespace [default: the namespace of NAME]
     #[arg(long, value_name = "NAMESPACE", requires = "to")]
-    from: Option<String>,
+    pub(in crate::cli) from: Option<String>,
     /// ID of the target namespace
     #[arg(long, value_name = "NAMESPACE")]
     pub(in crate::cli) to: Option<String>,
@@ -98,6 +99,19 @@ pub(crate) struct PromoteKeysArgs {
 }
 
 impl PromoteKeysArgs {
+    /// Returns the flags that select keys, for a suggested command.
+    pub(super) fn selection_flags(&self) -> String {
+        let keys = self.keys.iter().map(|it| format!(" --key {}", shell::quote(it)));
+        let excluded = self.exclude.iter().map(|it| format!(" --exclude {}", shell::quote(it)));
+        let switches = [
+            (self.all, " --all"),
+            (self.include_secrets, " --include-secrets"),
+            (self.prune, " --prune"),
+        ];
+        let switches = switches.into_iter().filter(|it| it.0).map(|it| it.1.to_owned());
+        keys.chain(excluded).chain(switches).collect()
+    }
+
     pub(super) fn selection(&self) -> KeySelection {
         let keys: Vec<_> =
             self.keys.iter().cloned().chain(self.all.then(|| "*".to_owned())).collect();

@@ -174,7 +174,19 @@ impl RolloutFlags {
         changes: &[ConfigChange],
         preamble: &str,
     ) -> Result<CommandOutput> {
+        self.submit_with(ctx, changes, preamble, |_| {}).await
+    }
+
+    /// Like [`Self::submit`], but passes the rollout's ID to `on_submitted` before any wait.
+    pub(in crate::cli) async fn submit_with(
+        &self,
+        ctx: &CommandContext,
+        changes: &[ConfigChange],
+        preamble: &str,
+        on_submitted: impl FnOnce(u64),
+    ) -> Result<CommandOutput> {
         let SubmittedRollout { rollout, is_new } = self.send(ctx, changes, false).await?;
+        on_submitted(rollout.id);
         self.print_warnings(&rollout);
         ctx.warn_about_rules(changes).await;
         ctx.note_change(ReachRequest::Rollout(rollout.id), self.wait).await;

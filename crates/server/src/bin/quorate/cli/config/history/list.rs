@@ -1,0 +1,167 @@
+//! `quorate config history`: lists changes and the keys that they touched.
+
+use anyhow::{Result, bail, ensure};
+use quorate::api::native_types::config::{HistoryList, HistoryRow};
+use quorate::codec::date::iso8601;
+use quorate::codec::form::encoded;
+use quorate::domain::config::key_history::{
+    OldestChange, TouchKind, TouchedKey, TouchedKeys, UnknownKeys,
+};
+
+use super::config_of;
+use crate::cli::context::CommandContext;
+use crate::cli::context::paging::RowList;
+use crate::client::resource_name::ResourceName;
+use crate::client::response::Received;
+use crate::terminal::output::{
+    or_dash, plain_text, pluralize, print_error, row, table, truncation_note,
+};
+
+/// Maximum number of keys in a row of the table.
+const MAX_LISTED_KEYS: usize = 3;
+
+pub(in crate::cli::config) async fn changes(
+    ctx: &CommandContext,
+    name: Option<ResourceName>,
+    only_deleted: bool,
+    limit: usize,
+) -> Result<String> {
+    let filter = match (name, ctx.group()) {
+        (Some(name), _) => format!("{}&", name.query("dataId")),
+        (None, Some(group)) => format!("{}group={}&", ctx.namespace_query(), encoded(group)),
+        (None, None) => ctx.namespace_query(),
+    };
+    let deleted = if only_deleted { "removed=true&" } else { "" };
+    let (RowList { rows, is_truncated }, oldest) =
+        fetch(ctx, &format!("{filter}{deleted}keys=true"), limit).await?;
+    if let Some(oldest) = oldest.filter(|it| !it.is_creation && !is_truncated) {
+        note_start(oldest);
+    }
+    Ok(ctx.format_rows(&rows, |rows| {
+        let mut lines = vec![row([
+            "ID", "REVISION", "TIME", "BY", "ADDRESS", "CHANGE", "NAME", "KEYS", "NOTE",
+        ])];
+        lines.extend(rows.iter().map(|it| {
+            let gray = it.gray_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+            row([
+                it.id.to_string(),
+                it.revision.to_string(),
+                iso8601(it.time),
+                cell(it.user.as_deref()),
+                cell(it.address.as_deref()),
+                plain_text(&it.operation),
+                format!("{}{gray}", config_of(it)),
+                it.touched.as_ref().map(summary).unwrap_or_default(),
+                it.note.clone().unwrap_or_default(),
+            ])
+        }));
+        table(&lines) + truncation_note(is_truncated)
+    }))
+}
+
+/// Runs `config history NAME --key KEY`.
+pub(in crate::cli::config) async fn values(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    key: &str,
+    limit: usize,
+) -> Result<String> {
+    ensure!(!key.trim().is_empty(), "--key needs the name of a key, such as db.url");
+    let query = format!("{}&key={}", name.query("dataId"), encoded(key));
+    let (RowList { rows, is_truncated }, oldest) = fetch(ctx, &query, limit).await?;
+    ensure!(
+        rows.iter().all(|it| it.touched.is_some()),
+        "the server does not list the history by key: upgrade it, or omit --key"
+    );
+    let Some(oldest) = oldest else { bail!(name.not_found("history of configuration")) };
+    if rows.is_empty() {
+        print_error(&format!("note: no retained change of {name} touched the key {key:?}"));
+    }
+    note_start(oldest);
+    Ok(ctx.format_rows(&rows, |rows| {
+        let mut lines =
+            vec![row(["REVISION", "TIME", "BY", "KEY", "CHANGE", "VALUE", "PREVIOUS", "NOTE"])];
+        lines.extend(rows.iter().flat_map(|it| value_lines(it)));
+        table(&lines) + truncation_note(is_truncated)
+    }))
+}
+
+async fn fetch(
+    ctx: &CommandContext,
+    query: &str,
+    limit: usize,
+) -> Result<(RowList<HistoryRow>, Option<OldestChange>)> {
+    let path = format!("/quorate/v1/history?{query}&reveal={}&", ctx.is_revealed);
+    let mut oldest = None;
+    let inspect = |page: &HistoryList<Received<HistoryRow>>| oldest = page.oldest;
+    let list = ctx.inspected_rows::<HistoryRow>(&path, limit, None, inspect).await?;
+    let reasons = list.rows.iter().filter_map(|it| it.touched.as_ref()?.unknown);
+    let unparsed = reasons.filter(|it| *it == UnknownKeys::Unparsed).count();
+    if unparsed > 0 {
+        let changes = pluralize(unparsed, "change");
+        print_error(&format!(
+            "note: the keys of {changes} are unknown, because a version could not be parsed"
+        ));
+    }
+    Ok((list, oldest))
+}
+
+fn note_start(OldestChange { revision, time, is_creation }: OldestChange) {
+    let rest = if is_creation {
+        ", which created the configuration"
+    } else {
+        "; earlier changes are no longer stored"
+    };
+    print_error(&format!(
+        "note: the retained history goes back to revision {revision} at {}{rest}",
+        iso8601(time)
+    ));
+}
+
+fn cell(text: Option<&str>) -> String {
+    or_dash(text.unwrap_or_default()).to_owned()
+}
+
+fn summary(touched: &TouchedKeys) -> String {
+    let keys = touched.keys.iter().take(MAX_LISTED_KEYS).map(
+        |TouchedKey { key, change, .. }| match change {
+            TouchKind::Added => format!("+{key}"),
+            TouchKind::Changed => key.clone(),
+            TouchKind::Removed => format!("-{key}"),
+            TouchKind::NotCompared => format!("{key} (not compared)"),
+        },
+    );
+    keys.chain(remainder(touched, MAX_LISTED_KEYS)).collect::<Vec<_>>().join(", ")
+}
+
+/// Describes what a list of the first `shown` keys leaves out.
+fn remainder(touched: &TouchedKeys, shown: usize) -> Option<String> {
+    let more = (touched.total > shown).then(|| format!("and {} more", touched.total - shown));
+    touched.unknown.map(|it| format!("({})", plain_text(&it))).or(more)
+}
+
+fn value_lines(entry: &HistoryRow) -> Vec<Vec<String>> {
+    let Some(touched) = &entry.touched else { return Vec::new() };
+    let line = |key: &str, change: &str, values: [Option<&str>; 2]| {
+        let [after, before] = values.map(|it| it.unwrap_or("-"));
+        let note = entry.note.as_deref().unwrap_or_default();
+        let user = cell(entry.user.as_deref());
+        row([
+            &*entry.revision.to_string(),
+            &iso8601(entry.time),
+            &user,
+            key,
+            change,
+            after,
+            before,
+            note,
+        ])
+    };
+    let lines = touched.keys.iter().map(|it| {
+        let is_compared = it.change != TouchKind::NotCompared;
+        let change = if is_compared { plain_text(&it.change) } else { "(not compared)".to_owned() };
+        line(&it.key, &change, [it.after.as_deref(), it.before.as_deref()])
+    });
+    let rest = remainder(touched, touched.keys.len());
+    lines.chain(rest.map(|it| line(&it, "-", [None; 2]))).collect()
+}

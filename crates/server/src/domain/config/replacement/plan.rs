@@ -1,0 +1,46 @@
+//! The plan that a replacement returns.
+
+use serde::{Deserialize, Serialize};
+
+/// One page of the plan.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReplacementPlan {
+    pub configs: Vec<ReplacedConfig>,
+    /// Messages about the places that have the text and are not changed.
+    pub unchanged: Vec<String>,
+    /// Messages about the configs that cannot be edited. If there is one, publish nothing.
+    pub obstacles: Vec<String>,
+    /// Number of YAML, properties, JSON and TOML configs that could not be parsed.
+    pub unparsed: usize,
+    /// Number of configs that were not searched because their clients encrypt them.
+    pub encrypted: usize,
+    /// Cursor to send as after for the next page, or null on the last page.
+    pub next: Option<String>,
+}
+
+/// A config that the replacement changes.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReplacedConfig {
+    pub group: String,
+    pub data_id: String,
+    /// MD5 of the current content, to send as expectedMd5.
+    pub md5: String,
+    pub(super) revision: u64,
+    /// The content to publish, with its secrets.
+    pub content: String,
+    pub keys: Vec<ReplacedKey>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ReplacedKey {
+    /// PATH or PATH@PROFILE, masked as in the config's view.
+    pub key: String,
+    /// The unmasked path, in a form that is equal for all spellings and list indexes.
+    pub id: String,
+}

@@ -16,6 +16,7 @@ pub mod error;
 pub(crate) mod findings;
 pub(crate) mod flat;
 pub mod format;
+pub(crate) mod fuzz;
 mod json;
 pub(crate) mod key_name;
 pub(crate) mod keys;

@@ -6,12 +6,10 @@ use serde_json::Value;
 
 use super::error::UnreadableContent;
 use super::format::{DocumentFormat, camel_case, escape_property, list_name, prefixes, quote};
-use super::key_name::KeyName;
 use super::keys::{KeyLevel, KeyedText, KeyedValue, MAX_PATH_PARTS, ValuePart};
 use super::merge::{MergeFailure, merge};
 use super::profiles::{self, ProfileKey};
 use super::readers;
-use super::replace::replace_all;
 use super::text::slice;
 use super::tree::needs_quotes;
 use super::yaml::scalar::is_respelled;
@@ -328,16 +326,10 @@ fn set_item(
     text.map(|it| target.with_bom(it)).ok_or(LookupError::Unwritable)
 }
 
-/// Entry point of the fuzz target `document`. The input is content, a key and a value, separated by
-/// zero bytes. Nothing panics, and the result of setting a key has its value.
-pub fn fuzz(bytes: &[u8]) {
-    let input = String::from_utf8_lossy(bytes);
-    let mut parts = input.splitn(3, '\0');
-    let [text, name, value] = ["", "a.b", "1"].map(|default| parts.next().unwrap_or(default));
+/// Checks that nothing panics, and that the result of setting a key has its value.
+pub(super) fn fuzz(text: &str, name: &str, value: &str) {
     for format in DocumentFormat::KEYED {
         drop(get(format, text, name));
-        drop(replace_all(format, text, name, value));
-        drop(KeyName::parse(name).map(|it| it.locate(format, text.as_bytes())));
         let Ok(result) = set(format, text, name, value) else { continue };
         let keyed = KeyedText::parse_with_list(format, &result);
         assert!(keyed.is_ok_and(|it| scalars(&it).any(|it| it.part.value == value)), "{result:?}");

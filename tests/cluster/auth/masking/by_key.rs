@@ -44,7 +44,7 @@ async fn search_finds_definitions_and_says_what_it_skipped() {
         ("nacos", "-n public", stored, unparsed),
         ("dev", "--reveal", stored, unparsed),
         ("dev", "-n dev", viewed, skipped),
-        ("viewer", "-n public --reveal", viewed, skipped),
+        ("viewer", "-n dev --reveal", viewed, skipped),
     ] {
         let output =
             masked.cli(user, &format!("config search db.pool.max-size -g k {flags}")).await;
@@ -129,7 +129,7 @@ async fn namespaces_are_compared_with_their_profile_files_paired() {
     ] {
         assert!(output.stdout.lines().any(|it| it == line), "{line}: {output:#?}");
     }
-    assert_eq!(masked.cli("nacos", "config diff --from dev --to prod").await.code, Some(2));
+    assert_eq!(masked.cli("nacos", "config diff --from dev --to absent").await.code, Some(2));
     assert_eq!(masked.cli("dev", command).await.code, Some(2));
     assert_eq!(
         masked.get("dev", "configs/pairs?namespace=dev&toNamespace=p1").await["pairs"],

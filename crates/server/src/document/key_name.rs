@@ -54,10 +54,13 @@ impl KeyName {
         self.segments.iter().map(String::as_str).rfind(|it| !is_index(it))
     }
 
-    /// Returns the segment at which this name ends, if the segments start with it.
+    /// Returns the segment at which this name ends, if the segments start with it. A name without
+    /// an index matches every item of a list.
     fn end_in<'a>(&self, mut rest: impl Iterator<Item = &'a str>) -> Option<&'a str> {
         let mut own = self.segments.iter();
-        own.try_fold("", |_, own| rest.next().filter(|it| letters(it).eq(own.chars())))
+        own.try_fold("", |_, own| {
+            rest.find(|it| is_index(own) || !is_index(it)).filter(|it| letters(it).eq(own.chars()))
+        })
     }
 
     /// Returns whether this names the path, or a mapping or list that contains it.
@@ -82,9 +85,11 @@ impl KeyName {
         let offset = |segment: &str| segment.as_ptr().addr() - path.as_ptr().addr();
         let mut rest = segments(path);
         loop {
-            let last = self.end_in(rest.clone());
+            let run = rest.clone();
             let first = rest.next()?;
-            if let Some(last) = last {
+            if letters(first).eq(self.segments.first()?.chars())
+                && let Some(last) = self.end_in(run)
+            {
                 return Some(offset(first)..offset(last) + last.len());
             }
         }
@@ -148,6 +153,8 @@ mod tests {
             ("db.userName@prod", "db.user-name", "eu,prod", true),
             ("users.a@b", "users.a@b", "", true),
             ("db.url@prod", "db.url", "", false),
+            ("routes.uri", "routes[1].uri", "", true),
+            ("routes[0].uri", "routes[1].uri", "", false),
             ("url", "db.url", "", false),
             ("db", "dbs", "", false),
         ] {

@@ -1,6 +1,7 @@
 //! Finds a value in a text, and replaces it in place.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::error::UnreadableContent;
 use super::flat::FlatContent;
@@ -9,7 +10,7 @@ use super::keys::document_profiles;
 use super::lookup::{LookupError, literal};
 use super::profiles::ProfileKey;
 use super::readers::{self, MAX_TREE_CONTENT_BYTES};
-use super::text::{BOM, slice};
+use super::text::{BOM, blank, line_end, slice};
 
 /// A scalar that contains the searched text.
 pub(crate) struct ValueOccurrence {
@@ -57,18 +58,36 @@ pub(crate) fn replace(
         return Err(UnreadableContent::TooLarge.into());
     }
     let body = text.trim_start_matches(BOM);
-    let splice = |write: &dyn Fn(&str) -> String| {
+    let code = blank(body, flat.tree.comments.iter().cloned());
+    let splice = |is_quoted: bool| {
         let mut result = slice(text, ..text.len() - body.len()).to_owned();
         let mut at = 0;
         for (&start, &end) in &spans {
-            result.extend([slice(body, at..start), &write(slice(body, start..end))]);
+            let new = if is_quoted {
+                quote(value)
+            } else {
+                literal(format, value, slice(body, start..end))
+            };
+            let header = block_header(slice(&code, ..start))
+                .filter(|_| format == DocumentFormat::Yaml && new != value);
+            // A block scalar would keep the quotes, so the value takes the place of its header.
+            let comment =
+                header.as_ref().map_or("", |it| slice(body, it.end..line_end(body, it.end)));
+            result.extend([slice(body, at..header.map_or(start, |it| it.start)), &new, comment]);
             at = end;
         }
         result += slice(body, at..);
         verify(flat, &result, indexes, value).map(|()| result)
     };
     // Between brackets, more values need quotes.
-    splice(&|old| literal(format, value, old)).or_else(|_| splice(&|_| quote(value)))
+    splice(false).or_else(|_| splice(true))
+}
+
+/// Returns the header of a YAML block scalar, such as `|-`, if the code ends with one.
+fn block_header(code: &str) -> Option<Range<usize>> {
+    let code = code.trim_end();
+    let indicator = code.trim_end_matches(|it| matches!(it, '+' | '-' | '1'..='9'));
+    Some(indicator.strip_suffix(['|', '>'])?.len()..code.len())
 }
 
 fn verify(
@@ -126,6 +145,7 @@ mod tests {
     fn special_characters_survive_two_replacements() {
         for (format, text) in [
             (Yaml, "a: old\nb: [old]\n"),
+            (Yaml, "a: |- # note\r\n  old\r\nb:\r\n- >-\r\n  old\r\n"),
             (Properties, "a=old\nb[0]=ol\\\n  d\n"),
             (Json, r#"{"a": "old", "b": ["\u006fld"]}"#),
             (Toml, "a = '''old'''\nb = ['old']\n"),

@@ -130,6 +130,7 @@ async fn namespaces_are_compared_with_their_profile_files_paired() {
         assert!(output.stdout.lines().any(|it| it == line), "{line}: {output:#?}");
     }
     assert_eq!(masked.cli("nacos", "config diff --from dev --to absent").await.code, Some(2));
+    assert_eq!(masked.cli("nacos", "config diff --from dev --to p1 -g typo").await.code, Some(2));
     assert_eq!(masked.cli("dev", command).await.code, Some(2));
     assert_eq!(
         masked.get("dev", "configs/pairs?namespace=dev&toNamespace=p1").await["pairs"],
@@ -139,7 +140,7 @@ async fn namespaces_are_compared_with_their_profile_files_paired() {
     let promote = "config promote dev/k/orders-dev.yaml --to p1 --key size";
     let output = masked.cli("nacos", promote).await;
     let advice =
-        "run: quorate config promote dev/k/orders-dev.yaml p1/k/orders-prod.yaml --key size\n";
+        ": quorate config promote dev/k/orders-dev.yaml p1/k/orders-prod.yaml --key size\n";
     assert!(
         output.stderr.contains(advice) && output.stdout.contains("created p1/k/orders-dev.yaml"),
         "{output:#?}"

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{MARKER, MaskedCluster};
-use crate::harness::{CommandOutput, on_terminal};
+use crate::harness::{CommandOutput, on_terminal, quorate_with};
 
 /// The name and the content of each config. `@@` stands for the value.
 const FILES: [(&str, &str); 2] = [
@@ -105,9 +105,12 @@ async fn replacement_changes_nothing_that_was_not_reviewed() {
     let server = masked.auth.cluster.client(0).address().to_string();
     let variables = [("QUORATE_SERVER", &*server), ("QUORATE_TOKEN", masked.token("dev"))];
     assert!(!on_terminal(COMMAND, &variables, async {}, "\n").await.0);
+    let piped =
+        quorate_with(&["config", "replace", "-n", "dev"], &variables, "Zx9marker1\na\nb\n").await;
+    assert!(!piped.success && piped.stderr.contains("several lines"), "{piped:?}");
     let edit = masked.store("dev/k/c.yaml", "mail: &x Zx9marker1\ndb.password: *x\n");
     let (is_done, text) = on_terminal(COMMAND, &variables, edit, "y\n").await;
-    assert!(!is_done && text.contains("changed since the plan"), "{text}");
+    assert!(!is_done && text.contains("c.yaml has changed since the plan"), "{text}");
     masked.expect_output("dev", COMMAND, 1, &["2 different keys"]).await;
     let limited = format!("{COMMAND} --key db");
     masked.expect_output("dev", &limited, 1, &["cannot edit dev/k/c.yaml"]).await;
@@ -154,7 +157,11 @@ async fn replacement_follows_policies_and_is_never_split() {
     masked.store("dev/QUORATE/policy.json", r#"{"rules": [{"approvals": 1}]}"#).await;
     masked.cli("dev", "config set dev/k/a.yaml port=1 --rollout").await.expect_success();
     let command = format!("{COMMAND} -g k");
-    let texts = ["dev/k/a.yaml: open rollout 2 keeps", "repeat this command with `--rollout"];
+    let texts = [
+        "dev/k/a.yaml: open rollout 2 keeps",
+        "rollout 2 conflicts",
+        "repeat this command with `--rollout",
+    ];
     masked.expect_output("dev", &format!("{command} --dry-run"), 1, &texts).await;
     masked.expect_output("dev", &command, 1, &texts).await;
     masked.expect_version("1").await;

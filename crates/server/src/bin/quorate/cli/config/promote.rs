@@ -180,7 +180,8 @@ async fn warn_about_pair(
     let dry_run = if args.common.dry_run || args.output_file.is_some() { " --dry-run" } else { "" };
     print_error(&format!(
         "warning: the target {to} is a new configuration, although {paired} exists. To promote to \
-         that one, run: quorate config promote {source} {target}{}{dry_run}",
+         that one, run (with any --note or --rollout): quorate config promote \
+         {source} {target}{}{dry_run}",
         args.selection_flags()
     ));
 }

@@ -13,7 +13,7 @@ use quorate::domain::config::replacement::plan::{ReplacedConfig, ReplacementPlan
 use serde_json::{Map, Value, json};
 
 use self::args::ReplaceArgs;
-use super::publishing;
+use super::{omissions, publishing};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::change_request::{ConfigChange, publish};
@@ -47,15 +47,16 @@ impl ReplaceArgs {
         } else if !ctx.is_json {
             print(&plan::format(&rows));
         }
+        let names: BTreeSet<_> = changes.iter().map(ConfigChange::name).collect();
+        let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
+        let effect = if self.rollout.abort_rollouts { "is aborted" } else { "conflicts" };
+        omissions::warn(&open.omissions(&format!("{effect} if it differs from this one")));
         ctx.note_planned(&changes).await;
         self.check_key_names(&found, asks)?;
         if asks {
-            let question = format!("Change {}? [y/N]", pluralize(changes.len(), "configuration"));
-            ensure!(prompt_choice(&question, "ny")? == 'y', "canceled; nothing was changed");
-            // Compare-and-set would miss a further file that has received the old value.
-            let current = plan::fetch(ctx, &request).await?;
-            ensure!(current.configs == found.configs, "a configuration has {OUTDATED}");
+            confirm(ctx, &request, &found.configs).await?;
         }
+        self.rollout.settle(ctx, open, &changes, self.dry_run).await?;
         let mut output = self.submit(ctx, &changes).await?;
         if ctx.is_json {
             let mut result: Map<String, Value> =
@@ -89,11 +90,6 @@ impl ReplaceArgs {
         ctx: &CommandContext,
         changes: &[ConfigChange],
     ) -> Result<CommandOutput> {
-        if self.rollout.abort_rollouts {
-            let names: BTreeSet<_> = changes.iter().map(ConfigChange::name).collect();
-            let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
-            self.rollout.settle(ctx, open, changes, self.dry_run).await?;
-        }
         let count = pluralize(changes.len(), "configuration");
         if self.dry_run {
             let rejection = self.rejection_reason(ctx, changes).await?;
@@ -143,6 +139,23 @@ impl ReplaceArgs {
         }
         Ok(None)
     }
+}
+
+/// Asks for confirmation, and checks that the plan is still current. Compare-and-set alone would
+/// miss a further file that has received the old value.
+async fn confirm(
+    ctx: &CommandContext,
+    request: &ReplacementRequest,
+    shown: &[ReplacedConfig],
+) -> Result<()> {
+    let question = format!("Change {}? [y/N]", pluralize(shown.len(), "configuration"));
+    ensure!(prompt_choice(&question, "ny")? == 'y', "canceled; nothing was changed");
+    let current = plan::fetch(ctx, request).await?;
+    let mut all = shown.iter().chain(&current.configs);
+    if let Some(it) = all.find(|it| !shown.contains(it) || !current.configs.contains(it)) {
+        bail!("{} has {OUTDATED}", ResourceName::new(&request.namespace, &it.group, &it.data_id));
+    }
+    check(&request.namespace, &current)
 }
 
 fn check(namespace: &str, found: &ReplacementPlan) -> Result<()> {

@@ -20,8 +20,18 @@ pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Re
     let mut unsearched = 0;
     let mut masked = 0;
     let mut unparsed = 0;
+    let mut is_older = false;
     let fetch = async |path: String| {
-        let page = fetch_page(ctx, &path, text).await?;
+        // The text may be a secret, and proxies log URLs.
+        let page: MatchList<_> =
+            match ctx.server.post_json(&path, &SearchText { text: text.to_owned() }).await {
+                // Release 0.6.0 takes the text only in the URL.
+                Err(error) if matches!(error_status(&error), Some(404 | 405)) => {
+                    is_older = true;
+                    ctx.server.get_json(&format!("{path}&text={}", encoded(text))).await?
+                }
+                page => page?,
+            };
         unsearched += page.unsearched.unwrap_or_default();
         masked += page.masked.unwrap_or_default();
         unparsed += page.unparsed.unwrap_or_default();
@@ -40,6 +50,11 @@ pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Re
     warn(unsearched, &format!("not searched, because masking hides the whole content; {advice}"));
     warn(masked, &format!("searched without masked values and comments; {advice}"));
     warn(unparsed, "could not be parsed, so only the text was searched");
+    if is_older {
+        print_error(
+            "warning: the server is too old to find keys, or to report skipped masked values",
+        );
+    }
     let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
     omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);
     Ok(ctx.format_rows(&rows, |rows| {
@@ -50,19 +65,4 @@ pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Re
         };
         table(&rows.iter().map(line).collect::<Vec<_>>()) + truncation_note(is_truncated)
     }))
-}
-
-/// Sends the text in the body, because it may be a secret and proxies log URLs.
-async fn fetch_page(
-    ctx: &CommandContext,
-    path: &str,
-    text: &str,
-) -> Result<MatchList<Received<SearchMatch>>> {
-    match ctx.server.post_json(path, &SearchText { text: text.to_owned() }).await {
-        // Release 0.6.0 takes the text only in the URL.
-        Err(error) if matches!(error_status(&error), Some(404 | 405)) => {
-            ctx.server.get_json(&format!("{path}&text={}", encoded(text))).await
-        }
-        page => page,
-    }
 }

@@ -75,6 +75,9 @@ pub(in crate::cli::config) async fn compare(
     let caller = Identity::fetch(&ctx.server).await?;
     let sources = list(ctx, &caller, from).await?;
     let mut targets = list(ctx, &caller, to).await?;
+    if let Some(group) = ctx.group() {
+        ensure!(sources.len() + targets.len() > 0, "neither namespace has the group {group:?}");
+    }
     let mut pairs = match pairs(ctx, from, to).await {
         Err(error) if error_status(&error) == Some(404) => {
             print_error(

@@ -75,7 +75,9 @@ pub(in crate::cli::config) async fn values(
     );
     let Some(oldest) = oldest else { bail!(name.not_found("history of configuration")) };
     if rows.is_empty() {
-        print_error(&format!("note: no retained change of {name} touched the key {key:?}"));
+        print_error(&format!(
+            "note: no retained change of {name} touched a key with the full path {key:?}"
+        ));
     }
     note_start(oldest);
     Ok(ctx.format_rows(&rows, |rows| {

@@ -1,9 +1,9 @@
 //! Arguments of `quorate config replace`, and the sources of its two values.
 
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use quorate::codec::text_encoding::stray_whitespace;
 
@@ -66,6 +66,13 @@ impl ReplaceArgs {
                 "the new values differ; nothing was changed"
             );
         }
+        if self.reads_input() && !std::io::stdin().is_terminal() {
+            ensure!(
+                text_file::read_unicode(Path::new("-"))?.trim().is_empty(),
+                "standard input has more than one line per value: for a value with several lines, \
+                 use --old-file or --new-file"
+            );
+        }
         for (name, value) in [("old", &old), ("new", &new)] {
             if let Some(warning) = stray_whitespace(value) {
                 print_error(&format!("warning: the {name} value {warning}"));
@@ -79,8 +86,9 @@ fn read(prompt: &str, argument: Option<&String>, file: Option<&PathBuf>) -> Resu
     let text = match (argument, file) {
         (Some(value), _) => return Ok(value.clone()),
         (None, Some(file)) => text_file::read_unicode(file)?,
-        (None, None) => prompt_without_echo(&format!("{prompt}: "))
-            .map_err(|it| it.context(format!("cannot read the {}", prompt.to_lowercase())))?,
+        (None, None) => prompt_without_echo(&format!("{prompt}: ")).map_err(|_| {
+            anyhow!("expected the {} as a line of UTF-8 text", prompt.to_lowercase())
+        })?,
     };
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).replace("\r\n", "\n"))
 }

@@ -19,6 +19,8 @@ use crate::terminal::output::{
 
 /// Maximum number of keys in a row of the table.
 const MAX_LISTED_KEYS: usize = 3;
+/// The index of the column that is left out if no row has keys.
+const KEYS_COLUMN: usize = 7;
 
 pub(in crate::cli::config) async fn changes(
     ctx: &CommandContext,
@@ -55,6 +57,9 @@ pub(in crate::cli::config) async fn changes(
                 it.note.clone().unwrap_or_default(),
             ])
         }));
+        if rows.iter().all(|it| it.touched.is_none()) {
+            lines.iter_mut().for_each(|it| drop(it.remove(KEYS_COLUMN)));
+        }
         table(&lines) + truncation_note(is_truncated)
     }))
 }

@@ -261,6 +261,28 @@ async fn unnamed_applications_on_one_host_are_told_apart_after_node_restart() {
 }
 
 #[tokio::test]
+async fn notes_name_what_they_cannot_know() {
+    const BROKEN: &str = "dev/G/broken.yaml";
+    let mut auth = AuthCluster::start(1).await;
+    publish(&auth, SHARED, SHARED_TEXT).await;
+    publish(&auth, BROKEN, "a: [").await;
+    connect(&auth, 1, "twin").await.read(SHARED).await;
+    auth.cluster.node(0).stop().await;
+    auth.cluster.start_all();
+    auth.cluster.wait_ready().await;
+    let mut replicas = Vec::new();
+    // One record cannot show what each of two replicas has read.
+    for gaps in [json!(["unknownKeys"]), json!(["sharedAddress", "unknownKeys"])] {
+        replicas.push(connect(&auth, 1, "twin").await);
+        replicas.last_mut().unwrap().resume(BROKEN, "a: [").await;
+        let report =
+            reach(&auth, auth.token("dev"), json!({"drafts": [draft(SHARED, "a: 1")]})).await;
+        assert_eq!(report["incomplete"], gaps);
+        assert_eq!(report["uncompared"][0]["dataId"], "broken.yaml");
+    }
+}
+
+#[tokio::test]
 async fn http_reader_counts_only_while_it_polls() {
     let auth = AuthCluster::start(1).await;
     let first = publish(&auth, SHARED, SHARED_TEXT).await;

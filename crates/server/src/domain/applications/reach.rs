@@ -66,7 +66,8 @@ pub(crate) fn report(
             });
         }
     }
-    ReachReport { applications, incomplete: gaps }
+    let uncompared = overlaps.uncompared().into_iter().take(MAX_NOTES).map(Into::into).collect();
+    ReachReport { applications, incomplete: gaps, uncompared }
 }
 
 /// The MD5 of each config at a revision, if that version is still stored.

@@ -37,7 +37,7 @@ pub enum HoldingGap {
     NoResponse,
     /// A node runs a release that does not report earlier reads.
     OlderNode,
-    /// Several applications at one address cannot be told apart.
+    /// Several clients at one address cannot be told apart.
     SharedAddress,
     /// The keys of a config are hidden, cannot be parsed, or are no longer stored.
     UnknownKeys,

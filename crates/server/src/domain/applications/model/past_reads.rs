@@ -45,7 +45,7 @@ impl PastRead {
 pub(super) struct AssignedReads<'a> {
     /// The reads by the index of their process.
     pub(super) by_process: HashMap<usize, Vec<&'a PastRead>>,
-    /// The configs that one of several clients at an address has read, and none listens to.
+    /// The configs that one of several clients at an address may hold without listening.
     pub(super) ambiguous: BTreeSet<ItemName>,
 }
 
@@ -78,6 +78,13 @@ pub(super) fn assign<'a>(running: &[ClientProcess], all: &'a [PastReads]) -> Ass
             let items = reads.iter().filter_map(PastRead::item);
             assigned.ambiguous.extend(items.filter(|it| !listened.contains(it)));
             continue;
+        }
+        // Replicas share a record, which has only the revision that the last of them read.
+        let namesakes =
+            by_rank.values().flatten().filter(|_| !reader.client.application.is_empty());
+        let replicas: Vec<_> = best.iter().chain(namesakes).collect();
+        if replicas.len() > 1 {
+            assigned.ambiguous.extend(replicas.iter().flat_map(|(_, it)| unheard(it, reads)));
         }
         for (index, process) in best {
             // An earlier read is that of an earlier run.
@@ -148,4 +155,11 @@ fn first_connection(process: &ClientProcess) -> Option<&ReportedChannel> {
 fn listened(process: &ClientProcess) -> impl Iterator<Item = &ItemName> {
     let uses = process.channels.iter().flat_map(ReportedChannel::allowed);
     uses.filter(|(_, used, _)| used.has_listened() && used.held.md5.is_some()).map(|it| it.0)
+}
+
+/// Iterates over the configs whose content was read, and to which a process does not listen.
+fn unheard(process: &ClientProcess, reads: &[PastRead]) -> impl Iterator<Item = ItemName> {
+    let listened: BTreeSet<_> = listened(process).collect();
+    let items = reads.iter().filter(|it| it.revision.is_some()).filter_map(PastRead::item);
+    items.filter(move |it| !listened.contains(it))
 }

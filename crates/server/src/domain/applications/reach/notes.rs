@@ -15,6 +15,9 @@ pub struct ReachReport {
     /// Up to 1,000 applications that have a note, sorted by name.
     pub applications: Vec<ApplicationReach>,
     pub incomplete: BTreeSet<HoldingGap>,
+    /// Up to 20 configs that cause the reason `unknownKeys`. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub uncompared: Vec<EventKey>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

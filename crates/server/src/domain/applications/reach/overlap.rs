@@ -71,6 +71,13 @@ impl<'a> KeyOverlaps<'a> {
         found.into_values().collect()
     }
 
+    /// Returns the configs so far whose keys are unknown.
+    pub(super) fn uncompared(&self) -> BTreeSet<&GroupKey> {
+        let changed = self.change.configs.iter().filter(|(_, it)| it.has_unknown_keys);
+        let held = self.parsed.iter().filter(|(_, it)| matches!(it, Err(HoldingGap::UnknownKeys)));
+        changed.map(|(key, _)| key).chain(held.map(|((key, _), _)| *key)).collect()
+    }
+
     fn parse(
         &mut self,
         key: &'a GroupKey,

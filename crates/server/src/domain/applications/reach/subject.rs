@@ -49,6 +49,8 @@ pub(super) struct ChangeSummary {
 
 #[derive(Default)]
 pub(super) struct ChangedConfig {
+    /// Whether the versions could not be compared.
+    pub(super) has_unknown_keys: bool,
     /// The MD5 after the change.
     pub(super) md5: Option<[u8; 16]>,
     /// The added, changed and removed keys, by ID.
@@ -112,7 +114,8 @@ impl ReachSubject {
             }
             let compared = sides.as_ref().and_then(|it| summary.compare(state, &key, it));
             gaps.extend(compared.is_none().then_some(HoldingGap::UnknownKeys));
-            let mut changed = compared.unwrap_or_default();
+            let mut changed = compared
+                .unwrap_or(ChangedConfig { has_unknown_keys: true, ..ChangedConfig::default() });
             changed.md5 = sides.and_then(|[_, after]| Some(Md5::compute(&after?.content).0));
             let after = changed.after.iter().map(|it| &it.0);
             bytes += changed.keys.values().chain(after).map(definition_bytes).sum::<usize>();
@@ -211,6 +214,7 @@ impl ChangeSummary {
         let is_kept = |it: &KeyDefinition| old.contains(&(&it.id, it.digest));
         let changed = removed.chain(after.iter().filter(|it| !is_kept(it)));
         Some(ChangedConfig {
+            has_unknown_keys: false,
             md5: None,
             keys: changed.map(|it| (it.id.clone(), it.clone())).collect(),
             after: after.iter().map(|it| (it.clone(), is_kept(it))).collect(),

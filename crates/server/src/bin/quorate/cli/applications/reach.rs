@@ -129,7 +129,11 @@ fn lines(report: &ReachReport) -> Vec<String> {
         defined,
         "get a changed key more than once; see `quorate client show NAME --keys`",
     ));
-    all.extend(describe_gaps(&report.incomplete).map(|gaps| format!("{INCOMPLETE}: {gaps}")));
+    let names = joined(report.uncompared.iter().map(config_name), report.uncompared.len());
+    let names = names.map(|it| format!(" (not compared: {it})")).unwrap_or_default();
+    all.extend(
+        describe_gaps(&report.incomplete).map(|gaps| format!("{INCOMPLETE}: {gaps}{names}")),
+    );
     all
 }
 
@@ -175,7 +179,7 @@ pub(super) fn describe_gaps(gaps: &BTreeSet<HoldingGap>) -> Option<String> {
     let reasons = gaps.iter().map(|gap| match gap {
         HoldingGap::NoResponse => "a node did not respond",
         HoldingGap::OlderNode => "a node runs an older release",
-        HoldingGap::SharedAddress => "several unnamed applications share an address",
+        HoldingGap::SharedAddress => "several clients at one address cannot be told apart",
         HoldingGap::UnknownKeys => "a configuration's keys are hidden, invalid or no longer stored",
         HoldingGap::NotPermitted => "listing a configuration's clients needs read permission",
         HoldingGap::Limit => "a limit left out clients or keys",

@@ -11,7 +11,7 @@ import { ClusterPage } from "./pages/cluster/cluster.tsx";
 import { ConfigPage } from "./pages/config/detail.tsx";
 import { ConfigsPage } from "./pages/config/list.tsx";
 import { CreateConfigPage } from "./pages/config/create.tsx";
-import { SearchPage } from "./pages/search.tsx";
+import { SearchPage } from "./pages/search/search.tsx";
 import { GrayReleasesPage } from "./pages/config/gray_releases.tsx";
 import { HelpPage } from "./pages/overview/help.tsx";
 import { OverviewPage } from "./pages/overview/overview.tsx";

@@ -11,10 +11,10 @@ const LISTS = new Set<string>([
   "/quorate/v1/configs",
   "/quorate/v1/events",
   "/quorate/v1/history",
-  "/quorate/v1/search",
   "/quorate/v1/services",
 ] satisfies Route<"GET">[]);
 const ACCESS: Route<"GET"> = "/quorate/v1/access";
+const SEARCH: Route<"POST"> = "/quorate/v1/search";
 const CLUSTER: Route<"GET"> = "/quorate/v1/cluster";
 const NAMESPACES = "/v3/console/core/namespace";
 
@@ -66,7 +66,7 @@ export function deniedMessage(details: Record<string, string>, request: DeniedRe
 
 /** Derives the permission from the request. The server names no resource if the user has the action on none. */
 function fromRequest({ method, path, params, json }: DeniedRequest): string {
-  if (method === "GET" && LISTS.has(path)) return t("noPermissions");
+  if (path === SEARCH || (method === "GET" && LISTS.has(path))) return t("noPermissions");
   const fields = { ...singleChangeFields(json), ...params };
   const key = resourceKey(fields);
   // Renaming a namespace requires the admin action on its contents.

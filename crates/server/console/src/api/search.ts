@@ -1,14 +1,16 @@
-// Text search in data IDs and config content.
+// Search for a text or key in data IDs and config content.
 
-import { requestJson } from "./client.ts";
+import { t } from "../i18n.ts";
+import { ApiError, isUnreachable, requestJson } from "./client.ts";
 import type { CursorPage } from "./history.ts";
 import type { Schemas } from "./schema.ts";
 
 export type Match = Schemas["Matches"]["matches"][number];
 
-/** The number of configs in one page that were not searched, because masking hides their whole content. */
-export interface Unsearched {
-  unsearched: number;
+/** The numbers of configs in one page that were not searched completely. */
+export interface Skipped extends Omit<Schemas["Matches"], "matches" | "next"> {
+  /** Set if the node neither matches keys nor counts `masked`. */
+  isOlderNode?: true;
   /** The cursor of the page. */
   page: string | undefined;
 }
@@ -16,15 +18,33 @@ export interface Unsearched {
 /** Maximum number of matching lines shown per config. */
 export const MAX_LINES_PER_CONFIG = 5;
 
-/** Returns a page of matches. It can be empty before the end, because the server limits the work per request. */
+export interface SearchRequest {
+  text: string;
+  namespace: string | undefined;
+  /** Also searches masked values. The server audits each masked config that matches. */
+  reveal: boolean;
+}
+
+const ROUTE = "/quorate/v1/search";
+
+/** Returns a page of matches. It can have none before the end, because the server limits the work per request. */
 export async function search(
-  text: string,
-  namespace: string | undefined,
+  { text, namespace, reveal }: SearchRequest,
   after: string | undefined,
   signal: AbortSignal,
-): Promise<CursorPage<Match | Unsearched>> {
+): Promise<CursorPage<Match | Skipped>> {
   // Two extra matches: one for the data ID, and one to detect that more lines match.
-  const params = { text, namespace, after, limit: 100, lines: MAX_LINES_PER_CONFIG + 2 };
-  const { matches, next, unsearched = 0 } = await requestJson("GET", "/quorate/v1/search", { params, signal });
-  return { items: unsearched > 0 ? [...matches, { unsearched, page: after }] : matches, next };
+  const params = { namespace, after, limit: 100, lines: MAX_LINES_PER_CONFIG + 2, reveal: reveal || undefined };
+  try {
+    const { matches, next, ...skipped } = await requestJson("POST", ROUTE, { params, json: { text }, signal });
+    return { items: [...matches, { ...skipped, page: after }], next };
+  } catch (cause) {
+    // The default message for a POST warns about a write.
+    if (isUnreachable(cause)) throw new ApiError(0, 0, t("noResponse"), 0, "unreachable");
+    if (!(cause instanceof ApiError) || ![404, 405].includes(cause.status)) throw cause;
+    if (reveal) throw new Error(t("searchOlderNode"), { cause });
+  }
+  // During an upgrade, a node of release 0.6.0 accepts the text only in the URL.
+  const { matches, next, ...skipped } = await requestJson("GET", ROUTE, { params: { ...params, text }, signal });
+  return { items: [...matches, { ...skipped, page: after, isOlderNode: true }], next };
 }

@@ -10,32 +10,35 @@ import { Icon } from "./icon.tsx";
 const DEBOUNCE_MS = 150;
 
 interface FilterProps {
-  name: string;
+  value: string;
+  /** Called with the trimmed text after a pause in typing. */
+  onChange: (value: string) => void;
   label: string;
   isFirst: boolean;
-  hasFocus: boolean;
+  hasFocus?: boolean;
 }
 
-function Filter({ name, label, isFirst, hasFocus }: FilterProps): JSX.Element {
-  const urlValue = queryParam(name);
-  const [text, setText] = useState(urlValue);
+export function Filter({ value, onChange, label, isFirst, hasFocus }: FilterProps): JSX.Element {
+  const [text, setText] = useState(value);
   const timer = useRef(0);
-  const sent = useRef(urlValue);
+  const sent = useRef(value);
   const input = useRef<HTMLInputElement>(null);
   useEffect(() => {
-    if (hasFocus) input.current?.focus();
+    if (!hasFocus) return;
+    input.current?.focus();
+    input.current?.select();
   }, [hasFocus]);
   useEffect(() => {
-    // The URL was changed externally, for example by the Back button.
-    if (urlValue !== sent.current) setText(urlValue);
-    sent.current = urlValue;
-  }, [urlValue]);
+    // The value was changed externally, for example by the Back button.
+    if (value !== sent.current) setText(value);
+    sent.current = value;
+  }, [value]);
   const type = (typed: string) => {
     setText(typed);
     clearTimeout(timer.current);
     timer.current = window.setTimeout(() => {
       sent.current = typed.trim();
-      updateQuery({ [name]: typed.trim() });
+      onChange(typed.trim());
     }, DEBOUNCE_MS);
   };
   useEffect(() => () => clearTimeout(timer.current), []);
@@ -58,15 +61,19 @@ function Filter({ name, label, isFirst, hasFocus }: FilterProps): JSX.Element {
 
 interface FiltersProps {
   fields: { name: string; label: string }[];
-  /** Whether to focus the first input on mount. */
-  hasFocus?: boolean;
 }
 
-export function Filters({ fields, hasFocus = false }: FiltersProps): JSX.Element {
+export function Filters({ fields }: FiltersProps): JSX.Element {
   return (
     <search class="filters">
       {fields.map(({ name, label }, index) => (
-        <Filter key={name} name={name} label={label} isFirst={index === 0} hasFocus={hasFocus && index === 0} />
+        <Filter
+          key={name}
+          value={queryParam(name)}
+          label={label}
+          isFirst={index === 0}
+          onChange={(value) => updateQuery({ [name]: value })}
+        />
       ))}
     </search>
   );

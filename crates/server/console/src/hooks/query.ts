@@ -96,11 +96,13 @@ export interface PagedQuery<T> extends Query<T[]> {
  * Fetches a list page by page. A refetch reloads only the first page and prepends the new items.
  *
  * @param id returns an item's identity, used to merge a refetched page with the loaded items
+ * @param isResult returns false for an item that only describes its page, and so does not fill the list
  */
 export function usePagedQuery<T>(
   fetcher: (after: string | undefined, signal: AbortSignal) => Promise<CursorPage<T>>,
   id: (item: T) => unknown,
   deps: readonly unknown[],
+  isResult: (item: T) => boolean = () => true,
 ): PagedQuery<T> {
   const [list, setList] = useState<{ deps: readonly unknown[]; items?: T[]; next: string | null; error?: unknown }>({
     deps,
@@ -137,7 +139,7 @@ export function usePagedQuery<T>(
   }, [...deps, request]);
   const { items, next, error } = isSame ? list : { items: undefined, next: null, error: undefined };
   const more = next === null ? undefined : () => setRequest({ after: next });
-  const needsMore = more !== undefined && error === undefined && (items?.length ?? 0) < MIN_ITEMS;
+  const needsMore = more !== undefined && error === undefined && (items?.filter(isResult).length ?? 0) < MIN_ITEMS;
   useEffect(() => {
     if (needsMore && !isLoading) more();
   }, [needsMore, isLoading]);

@@ -140,11 +140,30 @@ export const COMMON = {
     "按名称或内容查找配置，按名称或地址查找应用和服务。",
   ],
   searchPrompt: [
-    "Type a Data ID, an application or service name, an IP address or any text from a configuration.",
-    "输入 Data ID、应用名、服务名、IP 地址或配置中的任意文本。",
+    "Type a Data ID, an application or service name, an IP address, a key or any text from a configuration.",
+    "输入 Data ID、应用名、服务名、IP 地址、配置项或配置中的任意文本。",
   ],
   searchService: ["Service", "服务"],
   searchMore: ["Load more", "加载更多"],
   moreLines: ["More matches", "更多匹配行"],
   searchAll: ["Search by name, content or IP address", "按名称、内容或 IP 地址搜索"],
+  searchMasked: [
+    "Configurations whose masked values and comments were not searched: {n}.",
+    "有 {n} 个配置的脱敏值和注释未被搜索。",
+  ],
+  searchRevealHint: ["Reveal searches them, and is audited.", "查看明文可搜索这些内容，并记入审计日志。"],
+  searchNeedsRead: ["Searching them requires read permission.", "搜索这些内容需要读权限。"],
+  searchUnparsed: [
+    "Configurations that may define this key, but could not be parsed: {n}.",
+    "有 {n} 个配置可能定义了该配置项，但无法解析。",
+  ],
+  searchOlderNode: [
+    "This node runs an older release, so keys and masked values were not searched.",
+    "该节点版本较旧，配置项和脱敏值未被搜索。",
+  ],
+  searchServiceLimit: ["Only the first {n} services were searched.", "仅搜索了前 {n} 个服务。"],
+  searchReplaceHint: [
+    "To replace a value everywhere, run quorate config replace. See docs/guides/keys.md in the Quorate repository.",
+    "如需批量替换某个值，请运行 quorate config replace。见 Quorate 代码仓库的 docs/guides/keys.md。",
+  ],
 } as const;

@@ -20,8 +20,8 @@ export const PROTECTION = {
     "内容有变更，但位于脱敏视图不显示的部分，例如注释。",
   ],
   searchIncomplete: [
-    "Configurations not searched: {n}. Masking hides their whole content. With read permission, run quorate config search --reveal.",
-    "有 {n} 个配置未被搜索，因为脱敏隐藏了其全部内容。如有读权限，请运行 quorate config search --reveal。",
+    "Configurations not searched: {n}. Masking hides their whole content.",
+    "有 {n} 个配置未被搜索，因为脱敏隐藏了其全部内容。",
   ],
   hiddenTitle: ["The whole content is hidden", "全部内容已隐藏"],
   hidden_cipher: ["A Data ID that starts with cipher- is always hidden.", "以 cipher- 开头的 Data ID 始终隐藏。"],

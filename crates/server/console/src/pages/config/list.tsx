@@ -22,6 +22,7 @@ import { useQuery, useServerEvents } from "../../hooks/query.ts";
 import { formatDateTime, formatNumber, formatRelativeTime, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { href, namespace, navigate, page, queryParam, updateQuery } from "../../router.ts";
+import { searchText } from "../../search_text.ts";
 import { qualifiedName, refreshSelection, selection, setSelection, toggleSelected } from "../../selection.ts";
 import { hasQuorum } from "../../status.ts";
 import { DeleteDialog } from "./delete.tsx";
@@ -252,7 +253,7 @@ export function ConfigsPage(): JSX.Element {
   const noResults = (
     <NoRows text="" onClear={() => updateQuery({ q: "", tag: "", unused: "" })}>
       {filter.name !== "" && (
-        <a class="button" href={href("search", { q: filter.name })}>
+        <a class="button" href={href("search")} onClick={() => (searchText.value = filter.name)}>
           {t("searchContents")}
         </a>
       )}

@@ -28,6 +28,7 @@ export interface Change extends ConfigKey {
   isGray: boolean;
   grayName: string | null;
   note: string;
+  touched?: WireChange["touched"];
 }
 
 type WireChange = Schemas["History"]["records"][number];
@@ -62,17 +63,23 @@ export interface HistoryFilter {
   kind?: string | undefined;
   /** Restricts the results to deleted configs. */
   isRemoved?: boolean;
+  /** Adds `touched` and `oldest`. The server parses two versions for each entry. */
+  keys?: true;
+  /** Lists only the changes of this key in one config, with its values. */
+  key?: string;
 }
+
+export type OldestChange = Schemas["OldestChange"];
 
 /** Returns a page of history entries, newest first. */
 export async function listHistory(
-  { namespace, group, id, name, kind, isRemoved }: HistoryFilter,
+  { namespace, group, id, name, kind, isRemoved, keys, key }: HistoryFilter,
   after: string | undefined,
   signal?: AbortSignal,
-): Promise<CursorPage<Change>> {
-  const params = { namespace, group, dataId: id, name, kind, removed: isRemoved, limit: 50, after };
-  const { records, next } = await requestJson("GET", "/quorate/v1/history", { params, signal });
-  return { items: records.map(toChange), next };
+): Promise<CursorPage<Change> & { oldest: OldestChange | undefined }> {
+  const params = { namespace, group, dataId: id, name, kind, removed: isRemoved, keys, key, limit: 50, after };
+  const { records, next, oldest } = await requestJson("GET", "/quorate/v1/history", { params, signal });
+  return { items: records.map(toChange), next, oldest };
 }
 
 /** Returns the changes that were made atomically in one revision. */

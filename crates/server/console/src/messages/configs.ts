@@ -162,4 +162,20 @@ export const CONFIGS = {
   notifiesNone: ["No listeners will be notified.", "没有需要通知的监听者。"],
   notifiesOne: ["1 listener will be notified: {list}", "将通知 1 个监听者：{list}"],
   notifiesMany: ["{n} listeners will be notified: {list}", "将通知 {n} 个监听者：{list}"],
+
+  touched_none: ["No keys changed", "配置项没有变化"],
+  touched_unparsed: ["Keys unknown: a version could not be parsed", "配置项未知：版本无法解析"],
+  touched_hidden: ["Keys unknown: masking hides the content", "配置项未知：脱敏隐藏了其全部内容"],
+  touched_unavailable: ["Keys unknown: a version could not be read", "配置项未知：版本无法读取"],
+  touchedMore: ["and {n} more", "另有 {n} 项"],
+  keyHistoryTitle: ["History of {name}", "{name} 的历史记录"],
+  keyHistoryValue: ["Value", "值"],
+  historyFromCreation: [
+    "The history goes back to the creation at revision {revision} ({time}).",
+    "历史记录始于创建时的版本 {revision}（{time}）。",
+  ],
+  historyTrimmed: [
+    "The history goes back to revision {revision} ({time}). Earlier changes are no longer stored.",
+    "历史记录始于版本 {revision}（{time}），更早的变更已不再保留。",
+  ],
 } as const;

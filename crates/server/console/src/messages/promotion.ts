@@ -36,6 +36,7 @@ export const PROMOTION = {
   keyChange_added: ["Added", "新增"],
   keyChange_changed: ["Changed", "修改"],
   keyChange_removed: ["Removed", "删除"],
+  keyChange_notCompared: ["(not compared)", "（未对比）"],
   keyIsSecret: ["Secret", "敏感值"],
   secretKeys_added: ["Copies secrets from the source: {list}", "将从源配置复制敏感值：{list}"],
   secretKeys_changed: ["Replaces secrets in the target: {list}", "将替换目标配置中的敏感值：{list}"],

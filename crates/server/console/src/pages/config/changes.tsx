@@ -23,6 +23,7 @@ import { configHref } from "./links.ts";
 import { QueryCheckbox } from "./query_checkbox.tsx";
 import { RollbackRecovery } from "./redelivery.tsx";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
+import { TouchedKeys } from "./touched_keys.tsx";
 import { UndoDialog, undoLabel } from "./undo.tsx";
 
 const COLUMNS = ["changeTime", "dataId", "namespace", "changeOperation", "changeRevision", "changeAuthor"] as const;
@@ -60,6 +61,7 @@ function Row({ change, onUndo }: { change: Change; onUndo: () => void }): JSX.El
       <td class="grow">
         <ChangeLink change={change} /> <span class="muted">{change.group}</span>
         {change.note !== "" && <div class="change-note">{change.note}</div>}
+        <TouchedKeys change={change} max={5} />
       </td>
       <td>
         <NamespaceLabel id={change.namespace} />
@@ -115,7 +117,7 @@ export function ChangesPage(): JSX.Element {
     isRemoved: queryParam("removed") !== "",
   };
   const list = usePagedQuery(
-    (after, signal) => listHistory(filter, after, signal),
+    (after, signal) => listHistory({ ...filter, keys: true }, after, signal),
     (it) => it.number,
     [JSON.stringify(filter)],
   );

@@ -1,12 +1,13 @@
 // A config's history tab: compares versions and rolls back to one.
 
 import type { JSX } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
 import type { ConfigKey } from "../../api/configs.ts";
-import { type Change, listHistory } from "../../api/history.ts";
+import { type Change, listHistory, type OldestChange } from "../../api/history.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Facts } from "../../components/facts.tsx";
+import { lazy } from "../../components/lazy.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
 import { author, displayName } from "../../display_name.ts";
@@ -18,7 +19,10 @@ import { type ShownConfig, useConfigEvents } from "./live_config.ts";
 import { NO_METADATA, ServerDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { reviewRollback } from "./proposal.ts";
+import { describeHistoryEnd, TouchedKeys } from "./touched_keys.tsx";
 import { versionAt, versionNamesAt, withEarliest } from "./versions.ts";
+
+const KeyHistoryDialog = lazy(async () => (await import("./key_history.tsx")).KeyHistoryDialog);
 
 export function OperationBadges({ change }: { change: Change }): JSX.Element {
   const { operation, isGray, cause } = change;
@@ -44,8 +48,13 @@ const indexFromUrl = (all: Change[], name: "v" | "as"): number =>
 
 /** Loads history pages until they include the versions named in the URL. */
 function useChanges(configKey: ConfigKey) {
+  const [oldest, setOldest] = useState<OldestChange>();
   const list = usePagedQuery(
-    (after, signal) => listHistory(configKey, after, signal),
+    async (after, signal) => {
+      const page = await listHistory({ ...configKey, keys: true }, after, signal);
+      setOldest(page.oldest);
+      return page;
+    },
     (it) => it.number,
     [configKey.namespace, configKey.group, configKey.id],
   );
@@ -58,7 +67,7 @@ function useChanges(configKey: ConfigKey) {
   useEffect(() => {
     if (isSearching && !list.isLoading) list.more?.();
   }, [isSearching, list.isLoading]);
-  return { list, all, isSearching };
+  return { list, all, isSearching, oldest };
 }
 
 function Entry({
@@ -80,6 +89,7 @@ function Entry({
           {isCurrent && <Badge tone="good">{t("currentBadge")}</Badge>}
         </span>
         {isRecorded && change.note !== "" && <span class="change-note">{change.note}</span>}
+        <TouchedKeys change={change} max={3} />
         {isRecorded && (
           <span class="muted" title={formatDateTime(change.time)}>
             {[formatRelativeTime(change.time), displayName(change.user), change.address]
@@ -113,7 +123,8 @@ interface HistoryProps {
 export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.Element {
   const { live, isHidden } = shown;
   const current = live ?? shown.masked;
-  const { list, all, isSearching } = useChanges(configKey);
+  const { list, all, isSearching, oldest } = useChanges(configKey);
+  const [tracedKey, setTracedKey] = useState<string>();
   const newest = all.findIndex((it) => !it.isGray);
   const at = queryParam("v") === "" ? Math.max(0, newest) : indexFromUrl(all, "v");
   const chosen = all[at];
@@ -157,6 +168,15 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
   const details = (change: Change) => (
     <>
       <ChangeFacts change={change} />
+      <TouchedKeys change={change} onSelect={setTracedKey} />
+      {tracedKey !== undefined && (
+        <KeyHistoryDialog
+          configKey={configKey}
+          name={tracedKey}
+          oldest={oldest}
+          onClose={() => setTracedKey(undefined)}
+        />
+      )}
       <div class="version-bar">
         <label class="inline">
           <span class="muted">{t("compareWith")}</span>
@@ -223,6 +243,7 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
                   </button>
                 </li>
               )}
+              {oldest && <li class="history-end cell-note">{describeHistoryEnd(oldest)}</li>}
             </ol>
             <div class="version">
               {isSearching ? (

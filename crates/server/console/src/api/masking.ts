@@ -15,6 +15,8 @@ export interface DiffRequest {
   to: VersionName;
   /** The namespace of `to`, if it differs from the key's. */
   toNamespace?: string | undefined;
+  /** The data ID of `to`, if it differs from the key's. */
+  toDataId?: string | undefined;
 }
 
 /** Returns both sides of a diff. With `reveal`, they are not masked and the server writes an audit record. */

@@ -1,12 +1,24 @@
 // Promotion API: compares two configs by key, and merges the selected keys.
 
-import { requestJson } from "./client.ts";
+import { isNotFound, requestJson } from "./client.ts";
 import { type ConfigKey, keyParams } from "./configs.ts";
-import type { ResponseOf } from "./schema.ts";
+import type { ResponseOf, Schemas } from "./schema.ts";
 
 export type KeyChange = Promotion["changes"][number];
 export type Obstacle = NonNullable<Promotion["obstacle"]>;
 export type Promotion = ResponseOf<"POST", "/quorate/v1/configs/promotion">;
+
+/** Returns the configs that correspond although their names differ, such as `a-staging.yaml` and `a-prod.yaml`. */
+export async function listPairs(from: string, to: string, signal: AbortSignal): Promise<Schemas["ProfilePair"][]> {
+  try {
+    const params = { namespace: from, toNamespace: to };
+    return (await requestJson("GET", "/quorate/v1/configs/pairs", { params, signal })).pairs;
+  } catch (error) {
+    // During an upgrade, a node of an older release has no pairs.
+    if (isNotFound(error)) return [];
+    throw error;
+  }
+}
 
 interface PromotionOptions {
   keys: string[];

@@ -7,6 +7,7 @@ export const PROMOTION = {
   promotedKeys: ["Promoted {name} to {namespace}.", "已同步 {name} 到 {namespace}。"],
   promoteTo: ["Promote to…", "同步到…"],
   promotionChooseTarget: ["Choose the target namespace", "选择目标命名空间"],
+  promotionTargetId: ["Target Data ID", "目标 Data ID"],
   promotionSelectAll: ["Select all except secrets and removals", "全选（敏感值和删除项除外）"],
   promotionSelectNone: ["Clear selection", "清除选择"],
   promotionDownload: ["Download result", "下载结果"],

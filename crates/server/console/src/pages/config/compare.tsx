@@ -5,9 +5,10 @@ import { useState } from "preact/hooks";
 
 import { isConflict } from "../../api/client.ts";
 import { type ConfigSummary, type ConfigWrite, findAllConfigs, getConfig, MAX_PAGE_SIZE } from "../../api/configs.ts";
-import { type KeyChange, planPromotion } from "../../api/promotion.ts";
+import { type KeyChange, listPairs, planPromotion } from "../../api/promotion.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
+import { Checkbox } from "../../components/checkbox.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
@@ -15,11 +16,11 @@ import { LoadState } from "../../components/load_state.tsx";
 import { cachedNamespaces, NamespaceLabel, namespaceName, titleOf } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
-import { RowCheckbox } from "../../components/virtual_table.tsx";
 import { mapLimited } from "../../concurrency.ts";
 import { hasKeys } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { nameFilter } from "../../name_filter.ts";
 import { can } from "../../permissions.ts";
 import { href, namespace, navigate, queryParam, updateQuery } from "../../router.ts";
 import { qualifiedName, selection } from "../../selection.ts";
@@ -27,7 +28,7 @@ import { hasQuorum } from "../../status.ts";
 import { SecretWarning } from "./key_changes.tsx";
 import { viewConfig } from "./live_config.ts";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges, PlannedDiff } from "./planned_changes.tsx";
+import { MAX_RENDERED_ROWS, pairName, type PlannedChange, PlannedChanges, PlannedDiff } from "./planned_changes.tsx";
 import { PromoteDialog } from "./promote.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
@@ -63,11 +64,19 @@ async function findDifferences(
 ) {
   const load = async (ns: string) =>
     new Map((await findAllConfigs({ namespace: ns, kind }, signal)).map((row) => [qualifiedName(row), row]));
-  const [sources, targets] = await Promise.all([load(from), load(to)]);
+  const [sources, targets, pairs] = await Promise.all([load(from), load(to), listPairs(from, to, signal)]);
+  // Index each paired target by its source's name, which is also the name in `only`.
+  for (const { group, source, target } of pairs) {
+    const name = qualifiedName({ group, id: source });
+    const paired = targets.get(qualifiedName({ group, id: target }));
+    if (paired === undefined || !sources.has(name)) continue;
+    targets.delete(qualifiedName(paired));
+    targets.set(name, paired);
+  }
   const found: Difference[] = [];
   for (const name of new Set(only?.keys() ?? [...sources.keys(), ...targets.keys()])) {
     const [source, target] = [sources.get(name), targets.get(name)];
-    const [row, status] = [source ?? target, statusOf(source, target)];
+    const [row, status] = [target ?? source, statusOf(source, target)];
     if (row === undefined || status === undefined) continue;
     // The state of a migration describes the whole cluster, so it must not be copied to a namespace.
     if (source?.kind === "migration" || target?.kind === "migration") continue;
@@ -79,9 +88,10 @@ async function findDifferences(
       return { before: before?.live, after: after?.live };
     };
     const key = { namespace: to, group: row.group, id: row.id };
-    const request = { key, from: "current", to: "current", toNamespace: from } as const;
+    const sourceId = source?.id === row.id ? undefined : source?.id;
+    const request = { key, from: "current", to: "current", toNamespace: from, toDataId: sourceId } as const;
     const stored = { request, metadata: { before: target, after: source } };
-    found.push({ ...key, status, stored, load: loadVersions, source, target });
+    found.push({ ...key, sourceId, status, stored, load: loadVersions, source, target });
   }
   return found.toSorted((a, b) => qualifiedName(a).localeCompare(qualifiedName(b)));
 }
@@ -126,7 +136,7 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   // Clone only the versions that were shown when the dialog opened.
   const [configs] = useState(props.configs);
   const [note, setNote] = useState("");
-  const names = { n: configs.length, name: configs[0]?.id ?? "", namespace: namespaceName(to) };
+  const names = { n: configs.length, name: configs[0] ? pairName(configs[0]) : "", namespace: namespaceName(to) };
   const updated = configs.filter((it) => it.target !== undefined);
   const overwrites = updated.length > 0;
   const plan = usePublishPlan(configs, { canStage: overwrites, updated });
@@ -171,13 +181,16 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
       onDone={submit}
       onClose={onClose}
     >
-      <ConfigNames configs={configs} detail={detail} />
+      <ConfigNames configs={configs} named={pairName} detail={detail} />
       {updated.some(isPromotable) && <p class="muted">{t("cloneReplacesAll")}</p>}
       {shown && (
         <PlannedDiff
           key={qualifiedName(shown)}
           plan={shown}
-          names={[`${namespaceName(to)} · ${shown.id}`, `${namespaceName(namespace.value)} · ${shown.id}`]}
+          names={[
+            `${namespaceName(to)} · ${shown.id}`,
+            `${namespaceName(namespace.value)} · ${shown.sourceId ?? shown.id}`,
+          ]}
         />
       )}
       {configs.some((it) => it.source?.hasGray || it.target?.hasGray) && (
@@ -215,13 +228,6 @@ function NamespaceSelect({
   );
 }
 
-/** Returns a test for a part of the data ID or group, or for a pattern with `*`. */
-function nameFilter(text: string): (it: Difference) => boolean {
-  const source = text.replaceAll(/[$()+.?[\\\]^{|}]/g, "\\$&").replaceAll(/\*+/g, ".*");
-  const pattern = new RegExp(text.includes("*") ? `^${source}$` : source, "i");
-  return ({ id, group }) => pattern.test(id) || pattern.test(group);
-}
-
 interface ListProps {
   differences: Difference[];
   to: string;
@@ -230,13 +236,14 @@ interface ListProps {
 }
 
 function List({ differences, to, isPreselected, onChanged }: ListProps): JSX.Element {
-  const matching = differences.filter(nameFilter(queryParam("q")));
+  const matches = nameFilter(queryParam("q"));
+  const matching = differences.filter(({ id, sourceId = id, group }) => matches(id, sourceId, group));
   const clonable = matching.filter((it) => it.source !== undefined);
   const targetOnly = matching.length - clonable.length;
   const all = queryParam("targetOnly") === "" ? clonable : matching;
   const [chosen, setChosen] = useState(() => new Set(isPreselected ? clonable.map(qualifiedName) : []));
   const [isConfirming, setConfirming] = useState(false);
-  const [promoted, setPromoted] = useState<ConfigSummary>();
+  const [promoted, setPromoted] = useState<Difference>();
   const configs = clonable.filter((it) => chosen.has(qualifiedName(it)));
   const toggle = (it: Difference) => {
     const next = new Set(chosen);
@@ -254,16 +261,14 @@ function List({ differences, to, isPreselected, onChanged }: ListProps): JSX.Ele
   return (
     <>
       <div class="version-bar">
-        <label class="check">
-          {mayWrite && (
-            <RowCheckbox
-              name={t("pickAll")}
-              isPicked={hasAll}
-              onToggle={() => setChosen(new Set(hasAll ? [] : clonable.map(qualifiedName)))}
-            />
-          )}
-          {t("differenceCount", { n: all.length })}
-        </label>
+        {mayWrite && (
+          <Checkbox
+            label={t("pickAll")}
+            isChecked={hasAll}
+            onChange={() => setChosen(new Set(hasAll ? [] : clonable.map(qualifiedName)))}
+          />
+        )}
+        <span class="muted">{t("differenceCount", { n: all.length })}</span>
         {targetOnly > 0 && <QueryCheckbox name="targetOnly" label={t("showTargetOnly", { n: targetOnly })} />}
         {all.length > MAX_RENDERED_ROWS && <span class="muted">{t("firstOnes", { n: MAX_RENDERED_ROWS })}</span>}
         {isTooMany && <span class="error">{t("cloneLimit", { n: MAX_PAGE_SIZE })}</span>}
@@ -287,11 +292,17 @@ function List({ differences, to, isPreselected, onChanged }: ListProps): JSX.Ele
         all={all}
         names={[namespaceName(to), namespaceName(namespace.value)]}
         selection={mayWrite ? rows : undefined}
-        promotion={{ isOffered: isPromotable, start: (it) => setPromoted(it.source) }}
+        promotion={{ isOffered: isPromotable, start: setPromoted }}
       />
       {matching.length === 0 && <EmptyState text={t("noMatchingDifferences")} />}
-      {promoted && (
-        <PromoteDialog source={promoted} to={to} onChanged={onChanged} onClose={() => setPromoted(undefined)} />
+      {promoted?.source && (
+        <PromoteDialog
+          source={promoted.source}
+          to={to}
+          initialId={promoted.id}
+          onChanged={onChanged}
+          onClose={() => setPromoted(undefined)}
+        />
       )}
       {isConfirming && (
         <CloneDialog configs={configs} to={to} onChanged={onChanged} onClose={() => setConfirming(false)} />

@@ -3,7 +3,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { ConfigMetadata } from "../../api/configs.ts";
+import type { ConfigKey, ConfigMetadata } from "../../api/configs.ts";
 import { type DiffRequest, getDiff, getMaskedVersion, getMasking, type TextDiff } from "../../api/masking.ts";
 import { DiffView } from "../../components/code.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -59,12 +59,19 @@ interface ServerDiffProps {
   hasNoNotice?: boolean;
 }
 
+/** Returns the config that has the version `to`. */
+const secondKey = ({ key, toNamespace, toDataId }: DiffRequest): ConfigKey => ({
+  namespace: toNamespace ?? key.namespace,
+  group: key.group,
+  id: toDataId ?? key.id,
+});
+
 async function loadDiff({ request, metadata }: ServerDiffProps, isRevealed: boolean, signal: AbortSignal) {
-  const { key, from, to, toNamespace = key.namespace } = request;
+  const { key, from, to } = request;
   const [diff, before, after] = await Promise.all([
     getDiff(request, isRevealed, signal),
     metadata ? metadata.before : getMaskedVersion(key, from, signal),
-    metadata ? metadata.after : getMaskedVersion({ ...key, namespace: toNamespace }, to, signal),
+    metadata ? metadata.after : getMaskedVersion(secondKey(request), to, signal),
   ]);
   return { diff, before, after };
 }
@@ -98,12 +105,10 @@ export function ServerDiff(props: ServerDiffProps): JSX.Element {
 
 /** Renders the server's diff if either side is masked, and otherwise its children, which read real content. */
 export function MaskedOrPlainDiff(props: ServerDiffProps & { children: ComponentChildren }): JSX.Element {
-  const { key, toNamespace = key.namespace } = props.request;
-  const namespaces = [...new Set([key.namespace, toNamespace])];
-  const query = useQuery(
-    (signal) => Promise.all(namespaces.map((namespace) => getMasking({ ...key, namespace }, signal))),
-    [],
-  );
+  const { key } = props.request;
+  const second = secondKey(props.request);
+  const keys = second.namespace === key.namespace && second.id === key.id ? [key] : [key, second];
+  const query = useQuery((signal) => Promise.all(keys.map((it) => getMasking(it, signal))), []);
   return (
     <LoadState query={query}>
       {(sides) => (sides.some((it) => it.isMasked) ? <ServerDiff {...props} /> : props.children)}

@@ -27,6 +27,8 @@ const TONES = {
 export interface PlannedChange {
   group: string;
   id: string;
+  /** The data ID of the source, if it differs from `id`. */
+  sourceId?: string | undefined;
   status: keyof typeof TONES;
   /** The stored versions that are compared. Absent if one side is not stored, as in an import. */
   stored?: { request: DiffRequest; metadata: MetadataPair };
@@ -34,6 +36,9 @@ export interface PlannedChange {
   existing?: ConfigKey | undefined;
   load: (signal: AbortSignal) => Promise<{ before: ConfigVersion | undefined; after: ConfigVersion | undefined }>;
 }
+
+export const pairName = ({ id, sourceId = id }: Pick<PlannedChange, "id" | "sourceId">): string =>
+  sourceId === id ? id : `${sourceId} → ${id}`;
 
 /** Captions of the existing and incoming sides. */
 type Names = readonly [string, string];
@@ -109,13 +114,17 @@ export function PlannedChanges<T extends PlannedChange>({
               {selection !== undefined && (
                 <td class="select-cell">
                   {selection.isSelectable(it) && (
-                    <RowCheckbox name={it.id} isPicked={selection.has(it)} onToggle={() => selection.toggle(it)} />
+                    <RowCheckbox
+                      name={pairName(it)}
+                      isPicked={selection.has(it)}
+                      onToggle={() => selection.toggle(it)}
+                    />
                   )}
                 </td>
               )}
               <td class="grow">
                 <button type="button" class="link mono" title={t("viewDiff")} onClick={() => setOpen(it)}>
-                  {it.id}
+                  {pairName(it)}
                 </button>
               </td>
               <td class="muted">{it.group}</td>
@@ -128,7 +137,7 @@ export function PlannedChanges<T extends PlannedChange>({
         </tbody>
       </table>
       {open !== undefined && (
-        <Dialog title={open.id} size="large" onClose={() => setOpen(undefined)}>
+        <Dialog title={pairName(open)} size="large" onClose={() => setOpen(undefined)}>
           <div class="body review last">
             <PlannedDiff plan={open} names={names} />
           </div>

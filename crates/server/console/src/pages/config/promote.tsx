@@ -1,16 +1,17 @@
 // Promotes the selected keys of a config to another namespace.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
 import { type ConfigKey, type ConfigWrite, getConfig } from "../../api/configs.ts";
 import { missingPermissionMessage } from "../../api/forbidden.ts";
 import { isPolicyKey } from "../../api/policy.ts";
-import { type Obstacle, planPromotion, type Promotion } from "../../api/promotion.ts";
+import { listPairs, type Obstacle, planPromotion, type Promotion } from "../../api/promotion.ts";
 import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
+import { Field } from "../../components/field.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { typeToSend } from "../../formats.ts";
@@ -22,6 +23,7 @@ import { KeyChanges, SecretWarning } from "./key_changes.tsx";
 import { saveFile } from "./links.ts";
 import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
+import { pairName } from "./planned_changes.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
@@ -53,22 +55,40 @@ async function toWrite(source: ConfigKey, key: ConfigKey, content: string, md5: 
   return { key, live: { md5 }, desired: { ...base, content, type: typeToSend(key.id, base.type) } };
 }
 
+/** Avoids a comparison per keystroke in the target's data ID. */
+const DEBOUNCE_MS = 300;
+
 interface PromoteProps {
   source: ConfigKey & { type: string };
   to: string;
+  /** The data ID of the target, until the user edits it. */
+  initialId: string;
   /** Called when the comparison is outdated. */
   onChanged?: () => void;
   onClose: () => void;
 }
 
-export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps): JSX.Element {
-  const target = { namespace: to, group: source.group, id: source.id };
+export function PromoteDialog({ source, to, initialId, onChanged, onClose }: PromoteProps): JSX.Element {
+  const [typedId, setTypedId] = useState(initialId);
+  const [id, setId] = useState(initialId);
+  const target = { namespace: to, group: source.group, id };
   const [reveal, setReveal] = useState(false);
   const [chosen, setChosen] = useState<ReadonlySet<string>>(new Set());
+  const wantedId = typedId.trim();
+  useEffect(() => {
+    if (wantedId === id || wantedId === "") return undefined;
+    const timer = setTimeout(() => {
+      // The selection and the reveal apply to one target.
+      setChosen(new Set());
+      setReveal(false);
+      setId(wantedId);
+    }, DEBOUNCE_MS);
+    return () => clearTimeout(timer);
+  }, [wantedId, id]);
   const [downloadError, setDownloadError] = useState("");
   const mayWrite = useCan(target)("w");
   const [note, setNote] = useState("");
-  const initial = useQuery((signal) => planPromotion(source, target, { keys: [], reveal }, signal), [reveal]);
+  const initial = useQuery((signal) => planPromotion(source, target, { keys: [], reveal }, signal), [reveal, id]);
   const changes = initial.data?.changes ?? [];
   const selected = changes.filter((it) => chosen.has(it.key));
   const keys = selected.map((it) => it.key);
@@ -78,7 +98,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
   );
   const isNew = initial.data?.targetMd5 === null;
   const plan = usePublishPlan([target], { offers: "all", canStage: !isNew && !isPolicyKey(target) });
-  const names = { name: source.id, namespace: namespaceName(to) };
+  const names = { name: pairName({ id, sourceId: source.id }), namespace: namespaceName(to) };
   const toggle = (key: string) =>
     setChosen(new Set(keys.includes(key) ? keys.filter((it) => it !== key) : [...keys, key]));
   const submit = async () => {
@@ -96,7 +116,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
     setDownloadError("");
     // The file is not masked, so the request is a reveal, which the server audits.
     planPromotion(source, target, { keys, reveal: true, withContent: true })
-      .then((it) => saveFile(source.id, new Blob([contentOf(it, initial.data)], { type: "application/octet-stream" })))
+      .then((it) => saveFile(id, new Blob([contentOf(it, initial.data)], { type: "application/octet-stream" })))
       .catch((cause: unknown) => setDownloadError(errorMessage(cause)));
   };
   const reachSubject = async (signal: AbortSignal) => {
@@ -105,7 +125,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
     return { drafts: content === null ? [] : [textDraft(target, content, targetMd5 === null ? source.type : "")] };
   };
   const ordinary = changes.filter((it) => !it.isSecret && it.kind !== "removed").map((it) => it.key);
-  const hasResult = keys.length > 0 && Boolean(preview.data?.diff);
+  const hasResult = wantedId === id && keys.length > 0 && Boolean(preview.data?.diff);
   const facts = [
     { label: t("compareSource"), value: <NamespaceLabel id={source.namespace} hasId /> },
     { label: t("compareTarget"), value: <NamespaceLabel id={to} hasId /> },
@@ -127,6 +147,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
       onDone={submit}
       onClose={onClose}
     >
+      <Field label={t("promotionTargetId")} value={typedId} isRequired onInput={setTypedId} />
       {(isMasked || reveal) && <MaskingNotice isRevealed={reveal} mayReveal onToggle={() => setReveal(!reveal)} />}
       {changes.length > 0 && (
         <>
@@ -150,7 +171,7 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
                 {t("promotionUnresolved", { key, placeholder, reference: `\${${placeholder}}` })}
               </Alert>
             ))}
-            {result?.diff && <TextDiffView id={source.id} type={source.type} names={captions} diff={result.diff} />}
+            {result?.diff && <TextDiffView id={id} type={source.type} names={captions} diff={result.diff} />}
           </>
         )}
       </LoadState>
@@ -170,16 +191,26 @@ export function PromoteDialog({ source, to, onChanged, onClose }: PromoteProps):
           <NoteField note={note} onInput={setNote} />
         </>
       ) : (
-        <Alert tone="neutral">{missingPermissionMessage("w", `${to}:${source.group}:config/${source.id}`)}</Alert>
+        <Alert tone="neutral">{missingPermissionMessage("w", `${to}:${source.group}:config/${id}`)}</Alert>
       )}
     </ConfirmDialog>
   );
 }
 
-/** Asks for the target namespace, and then opens the promotion. */
-export function PromoteToDialog({ targets, ...props }: Omit<PromoteProps, "to"> & { targets: string[] }): JSX.Element {
+type PromoteToProps = Omit<PromoteProps, "to" | "initialId"> & { targets: string[] };
+
+/** Asks for the target namespace, and then opens the promotion to the paired config or the one of the same name. */
+export function PromoteToDialog({ targets, ...props }: PromoteToProps): JSX.Element {
+  const { source } = props;
   const [to, setTo] = useState<string>();
-  if (to !== undefined) return <PromoteDialog {...props} to={to} />;
+  const findTarget = async (signal: AbortSignal) => {
+    if (to === undefined) return undefined;
+    const pairs = await listPairs(source.namespace, to, signal);
+    const pair = pairs.find((it) => it.group === source.group && it.source === source.id);
+    return { to, initialId: pair?.target ?? source.id };
+  };
+  const target = useQuery(findTarget, [to]);
+  if (target.data !== undefined) return <PromoteDialog {...props} {...target.data} />;
   return (
     <Dialog title={t("promotionChooseTarget")} onClose={props.onClose}>
       <div class="body">
@@ -188,6 +219,7 @@ export function PromoteToDialog({ targets, ...props }: Omit<PromoteProps, "to"> 
             <NamespaceLabel id={id} hasId />
           </button>
         ))}
+        {to !== undefined && <LoadState query={target}>{() => null}</LoadState>}
       </div>
     </Dialog>
   );

@@ -35,17 +35,18 @@ export function showOutcome(text: string, outcome: Outcome): void {
 interface ConfigNamesProps<T> {
   configs: T[];
   /** Renders more information after a name. */
+  named?: (config: T) => string;
   detail?: (config: T) => JSX.Element;
 }
 
 /** Lists the configs that a confirmation applies to. */
-export function ConfigNames<T extends ConfigKey>({ configs, detail }: ConfigNamesProps<T>): JSX.Element {
+export function ConfigNames<T extends ConfigKey>({ configs, named, detail }: ConfigNamesProps<T>): JSX.Element {
   return (
     // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex -- The list scrolls.
     <ul class="config-names" tabIndex={0}>
       {configs.map((it) => (
         <li key={configDraftKey(it)}>
-          <span class="mono">{it.id}</span> <span class="muted">{it.group}</span> {detail?.(it)}
+          <span class="mono">{named?.(it) ?? it.id}</span> <span class="muted">{it.group}</span> {detail?.(it)}
         </li>
       ))}
     </ul>

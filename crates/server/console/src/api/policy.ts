@@ -1,7 +1,7 @@
 // Policy API: a namespace's requirements for config changes, and its freezes.
 
 import { requestJson } from "./client.ts";
-import { type ConfigKey, keyParams, RULES_GROUP } from "./configs.ts";
+import { type ConfigKey, keyParams, MAX_PAGE_SIZE, RULES_GROUP } from "./configs.ts";
 import type { Sent } from "./exact.ts";
 import type { Schemas } from "./schema.ts";
 
@@ -16,6 +16,13 @@ export const isPolicyKey = ({ group, id }: ConfigKey): boolean => group === RULE
 export async function getPolicy(target: string | ConfigKey, signal?: AbortSignal): Promise<PolicyStatus> {
   const params = typeof target === "string" ? { namespace: target } : keyParams(target);
   return await requestJson("GET", "/quorate/v1/policy", { params, signal });
+}
+
+/** Returns the namespaces that have a policy whose config the user may see. */
+export async function listPolicyNamespaces(signal: AbortSignal): Promise<string[]> {
+  const params = { group: RULES_GROUP, dataId: "policy.json", limit: MAX_PAGE_SIZE };
+  const { configs } = await requestJson("GET", "/quorate/v1/configs", { params, signal });
+  return configs.map((it) => it.namespace);
 }
 
 export type PolicyCheck = Schemas["PolicyCheck"];

@@ -4,6 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 
 import { t } from "../i18n.ts";
 import { NamespaceLabel } from "./namespace.tsx";
+import { TargetNamespace } from "./policy_mark.tsx";
 
 export interface Fact {
   label: string;
@@ -15,7 +16,7 @@ export const namespaceFact = (id: string): Fact => ({ label: t("namespace"), val
 
 /** Returns the facts that identify a config. */
 export const configFacts = (key: { namespace: string; group: string; id: string }): Fact[] => [
-  namespaceFact(key.namespace),
+  { label: t("namespace"), value: <TargetNamespace id={key.namespace} /> },
   { label: t("group"), value: key.group, isCode: true },
   { label: t("dataId"), value: key.id, isCode: true },
 ];

@@ -12,6 +12,7 @@ import { useServerEvents } from "../hooks/query.ts";
 import { confirmLeaving } from "../unsaved_edits.ts";
 import { FormDialog } from "./dialog.tsx";
 import { cachedNamespaces, hue, isUncreated, refreshNamespaces, titleOf } from "./namespace.tsx";
+import { useHasPolicy } from "./policy_mark.tsx";
 
 /** Returns the name of the draft being edited on the current page, if any. */
 function openDraft(): string | undefined {
@@ -26,6 +27,7 @@ export function NamespaceSwitcher(): JSX.Element {
   useEffect(refreshNamespaces, []);
   useServerEvents(refreshNamespaces, ({ again }) => again.includes("namespaces"));
   const id = namespace.value;
+  const hasPolicy = useHasPolicy(id);
   const all = cachedNamespaces.value.some((it) => it.id === id)
     ? cachedNamespaces.value
     : [{ id, name: id }, ...cachedNamespaces.value];
@@ -45,13 +47,14 @@ export function NamespaceSwitcher(): JSX.Element {
     else setTarget(to);
   };
   const switcher = (
-    <label class="switcher" style={{ "--hue": hue(id) }}>
+    <label class={hasPolicy(id) ? "switcher has-policy" : "switcher"} style={{ "--hue": hue(id) }}>
       <span class="switcher-label">{t("namespace")}</span>
       <span class="swatch" />
       <select value={id} onChange={(event) => choose(event.currentTarget)}>
         {all.map((it) => (
           <option key={it.id} value={it.id}>
             {isUncreated(it.id) ? t("namespaceUncreated", { id: it.id }) : titleOf(it)}
+            {hasPolicy(it.id) && ` · ${t("hasPolicy")}`}
           </option>
         ))}
       </select>

@@ -2,6 +2,7 @@
 
 export const POLICIES = {
   policy: ["Policy", "发布策略"],
+  hasPolicy: ["Has policy", "有发布策略"],
   viewPolicy: ["View policy", "查看发布策略"],
   policyTitle: ["Policy of {namespace}", "{namespace} 的发布策略"],
   policyEditTitle: ["Edit policy of {namespace}", "编辑 {namespace} 的发布策略"],

@@ -15,6 +15,7 @@ import { Icon } from "../../components/icon.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { cachedNamespaces, NamespaceLabel, namespaceName, titleOf } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
+import { TargetNamespace } from "../../components/policy_mark.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { mapLimited } from "../../concurrency.ts";
 import { hasKeys } from "../../formats.ts";
@@ -168,7 +169,7 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   };
   const facts = [
     { label: t("compareSource"), value: <NamespaceLabel id={namespace.value} hasId /> },
-    { label: t("compareTarget"), value: <NamespaceLabel id={to} hasId /> },
+    { label: t("compareTarget"), value: <TargetNamespace id={to} /> },
   ];
   return (
     <ConfirmDialog

@@ -14,6 +14,7 @@ import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
+import { TargetNamespace } from "../../components/policy_mark.tsx";
 import { typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
@@ -128,7 +129,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
   const hasResult = wantedId === id && keys.length > 0 && Boolean(preview.data?.diff);
   const facts = [
     { label: t("compareSource"), value: <NamespaceLabel id={source.namespace} hasId /> },
-    { label: t("compareTarget"), value: <NamespaceLabel id={to} hasId /> },
+    { label: t("compareTarget"), value: <TargetNamespace id={to} /> },
     { label: t("group"), value: source.group },
   ];
   const isMasked =

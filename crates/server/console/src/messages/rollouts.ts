@@ -106,6 +106,7 @@ export const ROLLOUTS = {
   approvalCount: ["Approvals: {n} of {all}", "审批：{n}/{all}"],
   countOf: ["{n} of {all}", "{n}/{all}"],
   stepOf: ["Step {n} of {all}", "第 {n}/{all} 批"],
+  serverMessage: ["Details", "详情（英文）"],
   gateFailedShort: ["Gate: {name}", "门禁：{name}"],
   noRollouts: ["No rollouts", "没有发布单"],
   noRolloutsIn: ["No rollouts in {namespace}", "{namespace} 中没有发布单"],

@@ -10,9 +10,23 @@ import { gateName } from "./labels.tsx";
 
 const TONES = { pass: "good", fail: "bad", unknown: "warn" } as const;
 
+/** Returns the translation of a result's code. It is empty in English, and for an unknown code. */
+export const gateSummary = ({ hold, code }: GateResult): string =>
+  translateServerText("", hold ? "gateHold" : `gateCode_${code}`);
+
+/** Keeps a message of the server, which is in English, collapsed below its summary. */
+export function ServerMessage({ text }: { text: string }): JSX.Element {
+  return (
+    <details>
+      <summary>{t("serverMessage")}</summary>
+      <span lang="en">{text}</span>
+    </details>
+  );
+}
+
 /** Shows the server's measurement, which is in English, after a translation of its code for other languages. */
 export function GateMessage({ result }: { result: GateResult }): JSX.Element {
-  const summary = translateServerText("", result.hold ? "gateHold" : `gateCode_${result.code}`);
+  const summary = gateSummary(result);
   if (summary === "") return <span lang="en">{result.message}</span>;
   return (
     <>
@@ -56,6 +70,10 @@ export function GatesCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const rows = withResults(rollout).filter(
     (it) => it.result !== undefined || isOpen(rollout) || isExternalGate(it.spec),
   );
+  // The page's status alert already has this message.
+  const reported = rollout.state === "pending" ? rollout.waiting?.message : rollout.cause?.gate?.message;
+  const hasMessage = (result?: GateResult): result is GateResult =>
+    result !== undefined && reported?.includes(result.message) !== true;
   return (
     <Card
       title={t("rolloutGates")}
@@ -67,10 +85,10 @@ export function GatesCard({ rollout }: { rollout: Rollout }): JSX.Element {
           <li key={`${index + 1}`}>
             <strong>{gateName(spec)}</strong>
             <div>
-              {result !== undefined && <GateMessage result={result} />}
+              {hasMessage(result) && <GateMessage result={result} />}
               {spec.type === "prometheus" && <span class="cell-note mono">{condition(spec)}</span>}
-              {spec.type === "probe" && result !== undefined && <span class="cell-note">{condition(spec)}</span>}
-              {spec.type !== "prometheus" && result === undefined && <span class="muted">{condition(spec)}</span>}
+              {spec.type === "probe" && hasMessage(result) && <span class="cell-note">{condition(spec)}</span>}
+              {spec.type !== "prometheus" && !hasMessage(result) && <span class="muted">{condition(spec)}</span>}
             </div>
             {result !== undefined && (
               <Badge tone={TONES[result.verdict]}>{t(result.hold ? "verdictHold" : `verdict_${result.verdict}`)}</Badge>

@@ -8,7 +8,7 @@ import { displayName } from "../../display_name.ts";
 import { formatDateTime, language, t } from "../../i18n.ts";
 import { user } from "../../session.ts";
 import { AddressList } from "../config/redelivery.tsx";
-import { GateMessage } from "./gates.tsx";
+import { gateSummary, ServerMessage } from "./gates.tsx";
 import { gateName, STATE_TONES } from "./labels.tsx";
 
 const WAITS = ["approvals", "schedule", "freeze", "restored", "capacity", "gates", "starting"] as const;
@@ -62,11 +62,12 @@ interface GateCauseProps {
 function GateCause({ rollout: { state, step }, cause, gate }: GateCauseProps): JSX.Element {
   const paused = gate.hold ? "pausedByHold" : "pausedByGate";
   const title = state === "paused" ? paused : gate.verdict === "fail" ? "rolledBackByGate" : "rolledBackByUnknown";
-  const extra = advice(cause, gate);
+  const message = `${gate.message} ${advice(cause, gate)}`;
+  const summary = gateSummary(gate);
   return (
     <Alert tone={STATE_TONES[state]} title={t(title, { name: gateName(gate), n: step ?? 1 })}>
-      <GateMessage result={gate} /> {state === "rolled_back" && t("rolledBackText")}
-      {extra !== "" && <span lang="en"> {extra}</span>}
+      {summary || <span lang="en">{message}</span>} {state === "rolled_back" && t("rolledBackText")}
+      {summary !== "" && <ServerMessage text={message} />}
       <AddressList label={t("lostAddresses")} addresses={gate.lostAddresses} />
     </Alert>
   );

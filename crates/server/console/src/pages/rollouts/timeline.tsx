@@ -9,6 +9,7 @@ import { Card } from "../../components/page.tsx";
 import { RelativeTime } from "../../components/time.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatDateTime, t, translateCode } from "../../i18n.ts";
+import { ServerMessage } from "./gates.tsx";
 import { failedGateSummary, STATE_TONES, stepName } from "./labels.tsx";
 
 export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
@@ -75,11 +76,17 @@ function detail({ event, message, user }: TimelineEntry, { cause }: Rollout): st
   return user === "" || prefix === undefined ? message : message.slice(prefix.length).replace(/^[.:] ?/, "");
 }
 
+/** The events whose message the status alert or the gates report while it applies. */
+const REPORTED_EVENTS = new Set(["measurement", "stalled", "paused", "conflicted", "unrecovered", "recovered"]);
+
+const isReported = ({ event, user, message }: TimelineEntry): boolean =>
+  REPORTED_EVENTS.has(event) && user === "" && message !== "";
+
 export function TimelineCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const entries = rollout.timeline.map((entry, index) => (
     <li key={`${index + 1}`} class={TONES[entry.event]}>
       <strong>{title(entry, rollout)}</strong>
-      <p>{detail(entry, rollout)}</p>
+      {isReported(entry) ? <ServerMessage text={entry.message} /> : <p>{detail(entry, rollout)}</p>}
       <span class="cell-note">{[formatDateTime(entry.time), displayName(entry.user)].filter(Boolean).join(" · ")}</span>
     </li>
   ));

@@ -44,7 +44,8 @@ export async function getReceivedKeys(
   { client, isApplication, namespace }: KeysSelection,
   { reveal, signal }: { reveal?: true; signal?: AbortSignal },
 ): Promise<ReceivedKeys> {
-  const keys = await requestJson("GET", "/quorate/v1/clients/keys", { params: { client, namespace, reveal }, signal });
-  // The server also selects other applications that log in as a user of this name.
+  const params = { client, application: isApplication ? client : undefined, namespace, reveal };
+  const keys = await requestJson("GET", "/quorate/v1/clients/keys", { params, signal });
+  // `client` also matches a user of this name, and `application` also matches a part of a name.
   return { ...keys, groups: keys.groups.filter((it) => !isApplication || it.application === client) };
 }

@@ -41,6 +41,7 @@ export function App(): JSX.Element {
       if (event.defaultPrevented || event.shiftKey) return;
       if (event.key.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey)) return;
       event.preventDefault();
+      if (page.peek() === "search") document.querySelector<HTMLInputElement>("main [type=search]")?.select();
       confirmLeaving(() => navigate(href("search")));
     };
     addEventListener("keydown", openSearch);

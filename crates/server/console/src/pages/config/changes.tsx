@@ -121,7 +121,11 @@ export function ChangesPage(): JSX.Element {
     (it) => it.number,
     [JSON.stringify(filter)],
   );
-  useServerEvents(list.refetch, ({ configs, again }) => configs.length > 0 || again.includes("configs"));
+  useServerEvents(
+    list.refetch,
+    ({ configs, again }) =>
+      again.includes("configs") || configs.some((it) => isEverywhere || it.namespace === filter.namespace),
+  );
   const revision = undone?.revision ?? Number(queryParam("undo"));
   const closeUndo = () => {
     setUndone(undefined);

@@ -17,6 +17,7 @@ import { WriteButton } from "../../components/write_controls.tsx";
 import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { listHref, navigate, queryParam } from "../../router.ts";
+import { addressFilter } from "../../search_text.ts";
 import { ClosestMatch } from "../clients/closest_match.tsx";
 import { DownAlert, Events, PastEvents } from "./events.tsx";
 import { Instances } from "./instances.tsx";
@@ -46,7 +47,7 @@ function Summary({ serviceKey, service }: { serviceKey: ServiceKey; service: Ser
 export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Element {
   const { namespace, group, name } = serviceKey;
   const tab = TABS.find((it) => it === queryParam("tab")) ?? "instances";
-  const filter = { address: queryParam("address"), metadata: queryParam("metadata") };
+  const filter = { address: addressFilter(), metadata: queryParam("metadata") };
   const instances = useQuery((signal) => listInstances(serviceKey, filter, signal), [filter.address, filter.metadata]);
   const settings = useQuery((signal) => getServiceSettings(serviceKey, signal), []);
   const [dialog, setDialog] = useState<"edit" | "delete" | undefined>(undefined);

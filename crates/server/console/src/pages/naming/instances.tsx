@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 import type { Instance, InstanceList, ServiceKey } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { AddressLink } from "../../components/application.tsx";
-import { Filters } from "../../components/filters.tsx";
+import { Filter } from "../../components/filters.tsx";
 import { KeyValueTags } from "../../components/key_value_editor.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { RowActions } from "../../components/row_actions.tsx";
@@ -14,7 +14,8 @@ import { NoRows, RowCheckbox } from "../../components/virtual_table.tsx";
 import { writeAction, WriteButton } from "../../components/write_controls.tsx";
 import type { Query } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { updateQuery } from "../../router.ts";
+import { queryParam, updateQuery } from "../../router.ts";
+import { addressFilter } from "../../search_text.ts";
 import { useInstanceActions } from "./instance_actions.tsx";
 import { instanceAddress, instanceId } from "./instance_address.ts";
 import { InstanceStatus } from "./status.tsx";
@@ -79,7 +80,8 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
   };
   const renderTable = ({ total, items, service }: InstanceList) => {
     if (items.length === 0) {
-      const clear = service?.instances !== 0 ? () => updateQuery({ address: "", metadata: "" }) : undefined;
+      const clear =
+        service?.instances !== 0 ? () => updateQuery({ address: "", searched: "", metadata: "" }) : undefined;
       return <NoRows icon="service" title={t("noInstances")} text={t("noInstancesHint")} onClear={clear} />;
     }
     const hasAll = selected.length === items.length;
@@ -109,12 +111,20 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
   return (
     <>
       <div class="toolbar">
-        <Filters
-          fields={[
-            { name: "address", label: t("instanceAddress") },
-            { name: "metadata", label: t("metadataFilter") },
-          ]}
-        />
+        <search class="filters">
+          <Filter
+            value={addressFilter()}
+            label={t("instanceAddress")}
+            isFirst
+            onChange={(address) => updateQuery({ address, searched: "" })}
+          />
+          <Filter
+            value={queryParam("metadata")}
+            label={t("metadataFilter")}
+            isFirst={false}
+            onChange={(metadata) => updateQuery({ metadata })}
+          />
+        </search>
         {mayWrite && selected.length > 0 && (
           <div class="inline bulk-instance-actions">
             <span role="status">{t("picked", { n: selected.length })}</span>

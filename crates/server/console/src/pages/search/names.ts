@@ -6,15 +6,13 @@ import { findServices, type ServiceRow } from "../../api/services.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { nameFilter } from "../../name_filter.ts";
 import { canAnywhere } from "../../permissions.ts";
+import { ADDRESS } from "../../search_text.ts";
 
 const MAX_SERVICES = 20;
 const MAX_APPLICATIONS = 10;
 /** The server's limit. */
 const PAGE_SIZE = 1000;
 export const MAX_SEARCHED_SERVICES = 10_000;
-
-/** Matches an IPv4 or IPv6 address, or a prefix of one. */
-const ADDRESS = /^\d{1,3}(\.\d{0,3}){1,3}(:\d{0,5})?$|^[\da-f]{0,4}(:[\da-f]{0,4})+$/i;
 
 interface NameScope {
   namespace: string | undefined;

@@ -15,6 +15,7 @@ import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, NamespaceLabels } from "../../components/namespace.tsx";
 import { can, canAnywhere } from "../../permissions.ts";
 import { href } from "../../router.ts";
+import { ADDRESS } from "../../search_text.ts";
 import { t } from "../../i18n.ts";
 import { MaskingNotice } from "../config/reveal.tsx";
 import { MAX_SEARCHED_SERVICES, type NameMatches, useNameMatches } from "./names.ts";
@@ -142,6 +143,7 @@ function Matches({ request, names, onToggleReveal }: RevealProps & { names: Name
   const { applications, services, error } = names;
   const { data: items = [], more } = configs;
   const data = items.filter(isMatch);
+  const searched = ADDRESS.test(request.text) ? "1" : "";
   const isDone = !configs.isLoading && !names.isLoading;
   const isEmpty = data.length + services.length + applications.length === 0;
   const isNothing = isDone && more === undefined && isEmpty && (error ?? configs.error) === undefined;
@@ -169,7 +171,7 @@ function Matches({ request, names, onToggleReveal }: RevealProps & { names: Name
               group={group}
               name={name}
               isService
-              to={href("service", { ns: serviceNamespace, group, name })}
+              to={href("service", { ns: serviceNamespace, group, name, searched })}
             />
           </li>
         ))}

@@ -82,6 +82,14 @@ test("a client that stays unhealthy is reported, and a reviewer sees that the co
   const { page, close } = await world.enter("/console/");
   await page.getByRole("link", { name: "was rolled back, but clients have not recovered" }).click(POLLED);
   await page.getByRole("alert").filter({ hasText: "still fail the probe" }).getByText("127.0.0.1").waitFor();
+  const failures = page.getByText(/This is failure \d/).filter({ visible: true });
+  assert.equal(await failures.count(), 1);
+  await button(page, "中文").click();
+  await page.getByRole("alert").getByText("端点或实例状态异常").waitFor();
+  assert.equal(await failures.count(), 0);
+  await page.getByRole("alert").getByText("详情（英文）").click();
+  assert.equal(await failures.count(), 1);
+  await button(page, "EN").click();
 
   await server.publish("policy.json", JSON.stringify({ rules: [{ approvals: 1 }] }), { groupName: "QUORATE" });
   const again = await postJson(server, "/quorate/v1/rollouts", { changes });

@@ -1,0 +1,107 @@
+// Search by key, Reveal, and the places that the search text must not reach.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+
+import { logIn, logOut } from "../browser.mjs";
+import { assertAccessible, auditRecords, button, createUser, enterAs, waitForRollouts } from "../management.mjs";
+import { NAME, PASSWORD, until } from "../server.mjs";
+import { editor, startFixture } from "../user_actions.mjs";
+
+const SECRET = "Hunter2pass";
+
+let world;
+before(async () => {
+  world = await startFixture();
+  const { server } = world;
+  await waitForRollouts(server);
+  await server.publish("secrets.json", "{}", { groupName: "QUORATE", type: "json" });
+  await server.publish("db.yaml", `db:\n  password: ${SECRET}\n`, { type: "yaml" });
+  await server.publish("pool.yaml", "db:\n  pool:\n    maxSize: 5\n", { type: "yaml", namespaceId: "dev" });
+  await server.publish("broken.yaml", "max-size: [\n", { namespaceId: "dev" });
+  const instance = { serviceName: "billing", ip: "127.0.0.1", port: server.ports[0], ephemeral: false };
+  await server.request("POST", "/nacos/v1/ns/instance", instance);
+});
+after(() => world?.end());
+
+const input = (page) => page.getByRole("searchbox", { name: "Search by name" });
+
+function recordUrls(page) {
+  const urls = [];
+  page.on("request", (it) => urls.push(it.url()));
+  page.on("framenavigated", (it) => urls.push(it.url()));
+  return urls;
+}
+
+test("a secret is found by one audited reveal, and reaches no URL or storage", async () => {
+  const { page, close } = await world.enter("/console/search", { bypassCSP: true });
+  const urls = recordUrls(page);
+  await input(page).fill(SECRET);
+  await page.getByText("masked values and comments were not searched").waitFor();
+  await page.getByText("No results").waitFor();
+  await assertAccessible(page);
+  await button(page, "Reveal").click();
+  await page.getByRole("link", { name: `password: ${SECRET}` }).waitFor();
+  await assertAccessible(page);
+  await until("the audit record", async () => (await auditRecords(world.server, "config reveal")).length === 1);
+  await page.keyboard.press("Control+k");
+  await page.keyboard.type("Hunter2");
+  await button(page, "Reveal").click();
+  await page.getByRole("link", { name: `password: ${SECRET}` }).click();
+  await editor(page, "db.yaml").waitFor();
+  await page.goBack();
+  await button(page, "Reveal").waitFor();
+  assert.equal(await input(page).inputValue(), "Hunter2");
+  assert.equal(urls.filter((it) => it.includes("reveal=true")).length, 2);
+  const stored = await page.evaluate(() => JSON.stringify([localStorage, sessionStorage, history.state]));
+  assert.doesNotMatch(urls.join() + stored, /Hunter/);
+  await logOut(page);
+  await logIn(page, NAME, PASSWORD);
+  assert.equal(await input(page).inputValue(), "");
+  await close();
+});
+
+test("an old link finds a key in another spelling, and loses its text", async () => {
+  const { page, close } = await world.enter("/console/search?q=db.pool.max-size", { bypassCSP: true });
+  await page.locator("mark", { hasText: "maxSize" }).waitFor();
+  await page.getByText("could not be parsed: 1.").waitFor();
+  assert.equal(new URL(page.url()).search, "");
+  await assertAccessible(page);
+  await close();
+});
+
+test("the config list passes its filter to the search, which finds services by name and address", async () => {
+  const { page, close } = await world.enter("/console/configs?q=BILL");
+  await page.getByRole("link", { name: "Search contents" }).click();
+  const service = page.getByRole("link", { name: /billing.*Service/ });
+  await service.waitFor();
+  await input(page).fill("127.9");
+  await page.getByText("No results").waitFor();
+  await input(page).fill("127.0");
+  assert.doesNotMatch(await service.getAttribute("href"), /127/);
+  await close();
+});
+
+test("a user with only masked read learns of skipped values, but cannot reveal them", async () => {
+  await createUser(world.server, "support", { "public:*:config/*": "m" });
+  const { page, close } = await enterAs(world, "support", "/console/search?q=absent");
+  await page.getByText("Searching them requires read permission.").waitFor();
+  assert.equal(await button(page, "Reveal").count(), 0);
+  await close();
+});
+
+test("only an unrevealed search falls back to GET on an older node", async () => {
+  const { page, close } = await world.enter("/console/search");
+  await input(page).fill(SECRET);
+  await button(page, "Reveal").waitFor();
+  const urls = recordUrls(page);
+  await page.route("**/quorate/v1/search?*", (route) =>
+    route.request().method() === "POST" ? route.fulfill({ status: 405 }) : route.continue(),
+  );
+  await button(page, "Reveal").click();
+  await page.getByText("This node runs an older release").waitFor();
+  await input(page).fill("maxSize");
+  await page.getByRole("link", { name: "maxSize: 5" }).waitFor();
+  assert.doesNotMatch(urls.join(), /Hunter/);
+  await close();
+});

@@ -16,6 +16,7 @@ import { navigationEntry } from "./navigation.ts";
 import { arePermissionsSettled } from "./permissions.ts";
 import { CurrentPage } from "./routes.tsx";
 import { queryParam, navigate, href, page } from "./router.ts";
+import { searchText } from "./search_text.ts";
 import { stage, user } from "./session.ts";
 import { isStatusSettled, pollStatus } from "./status.ts";
 import { language, t } from "./i18n.ts";
@@ -42,6 +43,7 @@ export function App(): JSX.Element {
       if (event.key.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey)) return;
       event.preventDefault();
       if (page.peek() === "search") document.querySelector<HTMLInputElement>("main [type=search]")?.select();
+      else searchText.value = "";
       confirmLeaving(() => navigate(href("search")));
     };
     addEventListener("keydown", openSearch);

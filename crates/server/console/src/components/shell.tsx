@@ -10,6 +10,7 @@ import { t } from "../i18n.ts";
 import { NAVIGATION, navigationEntry } from "../navigation.ts";
 import { arePermissionsSettled, refreshPermissions } from "../permissions.ts";
 import { href, namespace, page } from "../router.ts";
+import { searchText } from "../search_text.ts";
 import { user } from "../session.ts";
 import { Icon } from "./icon.tsx";
 import { Logo } from "./logo.tsx";
@@ -95,7 +96,12 @@ export function Shell({ account, children }: { account: JSX.Element; children: C
             <Icon name="menu" />
           </button>
           <NamespaceSwitcher key={`of ${user.value}`} />
-          <a class="search-link" href={href("search")} aria-keyshortcuts="Control+K">
+          <a
+            class="search-link"
+            href={href("search")}
+            aria-keyshortcuts="Control+K"
+            onClick={() => (searchText.value = "")}
+          >
             <Icon name="search" />
             <span>{t("search")}</span>
             <kbd aria-hidden="true">Ctrl K</kbd>

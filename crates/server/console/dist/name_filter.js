@@ -1,0 +1,1 @@
+function e(e){let t=e.replaceAll(/[$()+.?[\\\]^{|}]/g,`\\$&`).replaceAll(/\*+/g,`.*`),n=new RegExp(e.includes(`*`)?`^${t}$`:t,`i`);return(...e)=>e.some(e=>n.test(e))}export{e as t};

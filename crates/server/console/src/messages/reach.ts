@@ -23,7 +23,7 @@ export const REACH = {
   ],
   holdingGap_noResponse: ["a node did not respond", "有节点未响应"],
   holdingGap_olderNode: ["a node runs an older release", "有节点运行旧版本"],
-  holdingGap_sharedAddress: ["several unnamed applications share an address", "多个未命名应用使用同一地址"],
+  holdingGap_sharedAddress: ["several clients at one address cannot be told apart", "无法区分同一地址上的多个客户端"],
   holdingGap_unknownKeys: ["a configuration's keys are hidden, invalid or no longer stored", "有配置已隐藏、无法解析或不再保留"],
   holdingGap_notPermitted: ["listing a configuration's clients needs read permission", "列出配置的客户端需要读权限"],
   holdingGap_limit: ["a limit left out clients or keys", "部分客户端或配置项超出上限"],

@@ -351,7 +351,7 @@ test("the application pages and Overview name the clients that use an old passwo
 
   const isReported = async () => (await server.request("GET", "/quorate/v1/problems")).includes("credential_expiring");
   await until("the last quarter of the overlap", isReported, 40_000);
-  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Overview" }).click();
   // The problems of the earlier tests can fill the collapsed list.
   await page.getByRole("heading", { name: "Overview" }).waitFor();
   await page.locator(".problem-list").waitFor();

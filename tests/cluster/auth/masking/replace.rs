@@ -100,6 +100,7 @@ async fn replacement_is_one_change_that_its_printed_command_undoes() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs script for a terminal"]
 async fn replacement_changes_nothing_that_was_not_reviewed() {
     let masked = MaskedCluster::with_files().await;
     let server = masked.auth.cluster.client(0).address().to_string();

@@ -97,7 +97,8 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<ChangesRe
         }
         change_failed(&failure)
     };
-    let (node, deadline) = (&app.node, app.deadline());
+    let node = &app.node;
+    let deadline = app.deadline();
     let records = atomic_changes::find(node, undo, deadline).await.map_err(to_response)?;
     let records = caller.authorize_all(records).map_err(Denied::redacted)?;
     if rollback.dry_run {

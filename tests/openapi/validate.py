@@ -28,6 +28,7 @@ NACOS_PARAMETERS = {"accessToken", "username", "password", "namespaceId", "tenan
 SWEEPS = (
     "ai_permission_covers_only_its_name",
     "every_config_write_obeys_policy",
+    "every_name_of_namespace_is_authorized_and_used",
     "every_native_read_is_marked_stale_without_quorum",
     "every_route_authorizes_its_caller",
     "masked_read_user_gets_no_secret_from_any_route",

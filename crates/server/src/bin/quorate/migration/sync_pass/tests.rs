@@ -93,7 +93,7 @@ impl World {
         let at = self.below(expected.len());
         let (key, (side, value)) = expected.iter_mut().nth(at).unwrap();
         // After a crash, only a config's history can prove that an interrupted write was applied
-        // ("Crash safety" in docs/guides/migration.md). So edit another kind of item in the other
+        // ("Crash safety" in docs/reference/migration.md). So edit another kind of item in the other
         // cluster only once the baseline has its value.
         let is_provable =
             || key.kind() == ItemKind::Config || self.is_recorded(key, value.as_ref());

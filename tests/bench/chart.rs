@@ -40,11 +40,13 @@ pub(crate) struct Comparison {
     pub(crate) values: Vec<(Kind, f64)>,
 }
 
-/// Returns the chart. Each workload has its own linear scale, which starts at zero.
+/// Returns the chart. Each workload has its own linear scale, which starts at zero. The chart compares
+/// products, so it omits a second Quorate binary.
 pub(crate) fn render(comparisons: &[Comparison]) -> String {
     let mut elements = Vec::new();
     let mut top = MARGIN;
     for Comparison { workload, unit, values } in comparisons {
+        let values: Vec<_> = values.iter().filter(|(kind, _)| *kind != Kind::Baseline).collect();
         let baseline = top + 12;
         elements.push(format!(
             r##"<text x="{MARGIN}" y="{baseline}" font-weight="bold">{workload}</text><text x="{MARGIN}" y="{}" fill="#59636e">{}</text>"##,

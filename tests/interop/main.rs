@@ -29,6 +29,7 @@ mod rollouts;
 mod service_discovery_apps;
 mod spring;
 mod spring_loaders;
+mod spring_precedence;
 mod spring_profiles;
 mod spring_reach;
 mod webhooks;

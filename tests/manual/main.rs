@@ -1,10 +1,12 @@
 //! Checks that the documentation matches the product: links resolve, documented commands exist,
-//! and the README and the getting-started pages work as written.
+//! the README and the getting-started pages work as written, and their translations keep up.
 
 #![cfg(test)]
 
 mod commands;
+mod everyday;
 mod links;
 mod markdown;
 mod path;
+mod translations;
 mod tutorials;

@@ -9,6 +9,7 @@ pub(crate) fn repository_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
+#[derive(Debug, PartialEq)]
 pub(crate) struct CodeBlock {
     pub(crate) language: String,
     pub(crate) text: String,

@@ -63,6 +63,7 @@ fn path_skips_only_builds_and_containers() {
 fn every_getting_started_page_is_tested() {
     for page in all_pages().iter().filter(|page| page.path.starts_with("docs/getting-started")) {
         let name = page.path.file_stem().unwrap().to_str().unwrap();
-        assert!(name == "install" || PAGES.contains(&name), "no test runs {name}.md");
+        let has_own_test = ["everyday", "install"].contains(&name);
+        assert!(has_own_test || PAGES.contains(&name), "no test runs {name}.md");
     }
 }

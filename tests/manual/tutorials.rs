@@ -73,7 +73,7 @@ fn run(page: &str, check: &str) -> String {
 }
 
 /// Like [`run`], for a selection of the page's commands.
-fn run_lines(lines: Vec<String>, check: &str) -> String {
+pub(crate) fn run_lines(lines: Vec<String>, check: &str) -> String {
     run_under(&["120", "unshare", "--map-root-user", "--net"], lines, check)
 }
 

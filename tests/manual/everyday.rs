@@ -7,7 +7,7 @@ use crate::tutorials::run_lines;
 
 const PAGE: &str = "docs/getting-started/everyday.md";
 /// The page's command that opens a shell with the sample node.
-const SAMPLE: &str = "docs/getting-started/everyday.sh";
+const SAMPLE: &str = "examples/everyday/run.sh";
 /// Separates the outputs of the commands.
 const SEPARATOR: &str = "=== next command ===";
 /// Waits until `orders` listens again after a change, as it does by the time a reader has typed.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Opens a shell in which the commands of everyday.md work. It starts a temporary node with sample
-# configurations and two simulated applications, and removes them when you leave the shell. PORT
-# selects another HTTP port.
+# Opens a shell in which the commands of docs/getting-started/everyday.md work. It starts a temporary
+# node with sample configurations and two simulated applications, and removes them when you leave the
+# shell. PORT selects another HTTP port.
 set -euo pipefail
 
 # Keep the commands away from a cluster that this terminal is set up for.

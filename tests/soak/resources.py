@@ -17,12 +17,14 @@ MIN_SAMPLES = 20
 NOISE_SHARE = 0.1
 # A node has about 10 descriptors fewer while its peers are down.
 NOISE = {"memory_mib": 4.0, "descriptors": 8.0, "disk_mib": 6.0}
-# The history files form a slow sawtooth, so they are compared with a bound instead. Compaction
-# starts at twice the sum of the live history (7 MiB here) and one 32 MiB file.
+# The history files and row files form slow sawtooths, so they are compared with bounds instead.
+# Compaction starts at twice the sum of the live data and one file. The history has 7 MiB here, and
+# files of 32 MiB. The large rows have less, and files of 8 MiB.
 MAX_HISTORY_MIB = 100
+MAX_ROWS_MIB = 32
 # A node keeps this many of the stores that it has replaced after damage.
 MAX_OLD_STORES = 2
-COLUMNS = "node,seconds,pid,memory_mib,descriptors,client_connections,disk_mib,history_mib,set_aside_mib"
+COLUMNS = "node,seconds,pid,memory_mib,descriptors,client_connections,disk_mib,history_mib,rows_mib,set_aside_mib"
 
 
 def disk_bytes(files: Iterable[Path]) -> int:
@@ -62,6 +64,7 @@ class Resources:
                 memory = re.findall(r"(?:RssAnon|VmSwap):\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())
                 descriptors = len(os.listdir(f"/proc/{process.pid}/fd"))
                 history = disk_bytes(node.data.glob("sled/store/history*"))
+                rows = disk_bytes(node.data.glob("sled/store/rows.*"))
                 old_stores = list(node.data.glob("sled/store.bad.*"))
                 set_aside = sum(disk_bytes(store.rglob("*")) for store in old_stores)
             except OSError:  # The process has exited, or it has deleted a file meanwhile.
@@ -76,14 +79,17 @@ class Resources:
                 "memory_mib": sum(map(int, memory)) / 1024,
                 "descriptors": descriptors - clients,
                 "client_connections": clients,
-                "disk_mib": (node.disk_bytes() - history - set_aside) / MIB,
+                "disk_mib": (node.disk_bytes() - history - rows - set_aside) / MIB,
                 "history_mib": history / MIB,
+                "rows_mib": rows / MIB,
                 "set_aside_mib": set_aside / MIB,
             }
             self._samples[node].append(sample)
             print(node, *(round(value, 1) for value in sample.values()), sep=",", file=self._file)
             if sample["history_mib"] > MAX_HISTORY_MIB:
                 self.timeline.violation("growth", f"{node} history", f"{history / MIB:.0f} MiB")
+            if sample["rows_mib"] > MAX_ROWS_MIB:
+                self.timeline.violation("growth", f"{node} rows", f"{rows / MIB:.0f} MiB")
             if node.was_ready and len(old_stores) > MAX_OLD_STORES:
                 self.timeline.violation("growth", f"{node} stores", f"keeps {[store.name for store in old_stores]}")
 

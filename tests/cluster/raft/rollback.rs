@@ -118,14 +118,17 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         for earlier in 0..=stage {
             assert_stage_data(&auth, earlier).await;
         }
+        // An upgrade keeps the on-disk store. Releases up to 0.6 cannot read row files, so the
+        // rollback moves it aside, once.
+        for node in auth.cluster.nodes() {
+            let is_rejected = |number| node.data_dir().join(format!("sled/store.bad.{number}")).exists();
+            assert_eq!([1, 2].map(is_rejected), [stage > 0, false], "{}", node.log());
+        }
     }
     let history = writers.stop().await;
     auth.wait_applied().await;
     for client in auth.cluster.clients() {
         history.check(&client).await;
-    }
-    for node in auth.cluster.nodes() {
-        assert!(!node.data_dir().join("sled.bad.1").exists(), "a release rejected the store");
     }
     auth
 }

@@ -107,6 +107,7 @@ crashes!(crash_under_load:
     snapshot_recovers_after_file_written at "snapshot-written",
     snapshot_recovers_after_file_renamed at "snapshot-named",
     snapshot_recovers_after_pruning at "snapshot-pruned",
+    store_recovers_after_rows_appended at "rows-appended",
     store_recovers_after_batch_written at "store-batch-written",
 );
 

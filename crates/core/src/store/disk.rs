@@ -1,5 +1,5 @@
-//! The on-disk store: a rebuildable copy of the state in sled. One thread writes it asynchronously
-//! after apply, and it is read only at startup.
+//! The on-disk store: a rebuildable copy of the state in sled, with large rows and the history in
+//! separate files. One thread writes it asynchronously after apply. It is loaded only at startup.
 //!
 //! The source of truth is the latest snapshot plus the Raft log. Apply waits for this store only
 //! when its queue is full, and never for a rebuild. A directory that fails to open, or whose rows
@@ -13,6 +13,8 @@ mod merged_batch;
 mod queue;
 mod rebuild;
 mod row_cipher;
+mod row_files;
+mod row_writer;
 mod rows;
 mod scan;
 mod sled_db;
@@ -65,6 +67,8 @@ pub struct DiskOptions {
     /// Size at which a history file is closed and the next one is started. Compaction works on
     /// whole files.
     pub history_file_bytes: u64,
+    /// The same for a row file. It is deleted in one step, so it must be small.
+    pub row_file_bytes: u64,
     /// The encryption keys. A new directory is encrypted with their write key.
     pub keys: Keys,
 }
@@ -79,6 +83,7 @@ impl Default for DiskOptions {
             merge_time: Duration::from_secs(5),
             merge_bytes: 1024 * 1024,
             history_file_bytes: 32 * 1024 * 1024,
+            row_file_bytes: 8 * 1024 * 1024,
             keys: Keys::default(),
         }
     }

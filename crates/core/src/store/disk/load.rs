@@ -1,5 +1,5 @@
 //! Loads the sled directory at startup. One thread scans sled, another loads the history, and the
-//! calling thread builds the rest of the state.
+//! calling thread builds the rest of the state from sled's entries and the row files.
 
 use std::borrow::Cow;
 use std::fs;
@@ -7,9 +7,13 @@ use std::path::Path;
 use std::thread;
 
 use super::row_cipher::RowCipher;
-use super::rows::{self, Body, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, Totals};
+use super::row_files::{self, RowReader};
+use super::rows::{
+    self, Body, EXTENT_KEY, EntryValue, FORMAT_KEY, HEADER_KEY, HeaderRow, RowExtent, RowLocation,
+    Totals,
+};
 use super::scan::{Scan, Slices};
-use super::sled_db::{decode_header, open_db, read_header};
+use super::sled_db::{decode_header, open_db, read_extent, read_header};
 use super::{DiskOptions, StorageError, history};
 use crate::store::{State, StateBuilder};
 
@@ -34,20 +38,22 @@ pub(super) fn read_sliced(
     let db = open_db(dir, options)?;
     let HeaderRow { totals: expected, header } = read_header(&db)?;
     let cipher = RowCipher::open(&db, dir, &options.keys)?;
+    let extent = read_extent(&db)?;
     let mut builder = StateBuilder::default();
-    let lacks_tail = thread::scope(|scope| {
+    let mut add_row = |key: &[u8], row: &[u8]| Ok(builder.row(cipher.decrypt(key, row, dir)?)?);
+    let (history, lacks_tail) = thread::scope(|scope| {
         let history = thread::Builder::new()
             .name("store-history".to_owned())
             .spawn_scoped(scope, || read_history(dir, &header, options))?;
         let scan = Scan::start(scope, db, dir, options, slices)?;
-        if read_rows(scan, dir, &cipher, &mut builder)? != expected {
+        let (totals, in_files) = read_entries(scan, &cipher, &mut add_row)?;
+        if totals != expected {
             return Err(StorageError::Malformed("totals"));
         }
-        let (history, lacks_tail) =
-            history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-        builder.merge_history(history);
-        Ok(lacks_tail)
+        read_row_files(dir, extent, in_files, &mut add_row)?;
+        history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;
+    builder.merge_history(history);
     builder
         .finish(&header)
         .map_err(|it| if lacks_tail { StorageError::UncleanShutdown } else { it.into() })
@@ -71,16 +77,23 @@ fn read_history(
     Ok((builder, is_at_end && newest < header.last_history))
 }
 
-/// Adds all rows to `builder`, and returns their totals.
-fn read_rows(
+/// A row that sled's entry locates in the row files.
+struct RowInFile {
+    location: RowLocation,
+    crc: u32,
+}
+
+/// Passes the key and the stored bytes of each row in sled to `add_row`. Returns the totals of all
+/// entries, and the rows that remain to be read from the row files.
+fn read_entries(
     mut scan: Scan,
-    dir: &Path,
     cipher: &RowCipher,
-    builder: &mut StateBuilder,
-) -> Result<Totals, StorageError> {
+    add_row: &mut impl FnMut(&[u8], &[u8]) -> Result<(), StorageError>,
+) -> Result<(Totals, Vec<RowInFile>), StorageError> {
     let mut totals = Totals::default();
+    let mut in_files = Vec::new();
     while let Some((key, value)) = scan.next()? {
-        if *key == *FORMAT_KEY || *key == *HEADER_KEY || cipher.is_metadata(&key) {
+        if [FORMAT_KEY, HEADER_KEY, EXTENT_KEY].contains(&&*key) || cipher.is_metadata(&key) {
             continue;
         }
         if rows::is_unescaped(&key) {
@@ -89,8 +102,13 @@ fn read_rows(
             return Err(StorageError::UnescapedKey);
         }
         let EntryValue { crc, body } = EntryValue::decode(&value)?;
+        totals.add(&key, crc);
         let row = match body {
             Body::Inline(row) => Cow::Borrowed(row),
+            Body::InFile(location) => {
+                in_files.push(RowInFile { location, crc });
+                continue;
+            }
             Body::Chunked { length, chunks } => {
                 join_chunks(&mut scan, &key, length, chunks)?.into()
             }
@@ -98,10 +116,38 @@ fn read_rows(
         if crc != rows::entry_crc(&key, &row) {
             return Err(StorageError::Malformed("entry checksum"));
         }
-        totals.add(&key, crc);
-        builder.row(cipher.decrypt(&key, &row, dir)?)?;
+        add_row(&key, &row)?;
     }
-    Ok(totals)
+    Ok((totals, in_files))
+}
+
+/// Reads the files sequentially, and passes each of the `live` rows to `add_row`. Also verifies
+/// the other records' headers and the extent, on which compaction relies.
+fn read_row_files(
+    dir: &Path,
+    extent: RowExtent,
+    mut live: Vec<RowInFile>,
+    add_row: &mut impl FnMut(&[u8], &[u8]) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    if live.iter().map(|row| u64::from(row.location.bytes)).sum::<u64>() != extent.live_bytes {
+        return Err(StorageError::Malformed("extent of the row files"));
+    }
+    live.sort_unstable_by_key(|row| row.location);
+    let mut live = live.into_iter().peekable();
+    let mut row = Vec::new();
+    for file in row_files::list_within(dir, extent)? {
+        let mut reader = RowReader::open(dir, file, 0)?;
+        while let Some(location) = reader.next()? {
+            if let Some(RowInFile { crc, .. }) = live.next_if(|row| row.location == location) {
+                reader.read_row(crc, &mut row)?;
+                add_row(reader.key(), &row)?;
+            }
+        }
+    }
+    match live.next() {
+        Some(_) => Err(StorageError::Malformed("row files: a record is missing")),
+        None => Ok(()),
+    }
 }
 
 /// Reassembles a large row from the chunks that follow sled key `entry`. Allocates for the data

@@ -8,9 +8,9 @@ use super::{Backlog, DiskOptions, change_bytes, rows};
 use crate::key::GroupKey;
 use crate::store::RowChange;
 
-/// Maximum number of keys in one write. However small a change is, sled holds its tree node, which
-/// can have 100 kB of other rows, until the write ends.
-const MAX_KEYS: u64 = 2048;
+/// Maximum number of keys in one write. However small a change is, sled holds its tree node, with
+/// up to 16 other rows, until the write ends.
+pub(super) const MAX_KEYS: u64 = 2048;
 
 /// A change and its estimated size in bytes.
 type SizedChange = (RowChange, u64);

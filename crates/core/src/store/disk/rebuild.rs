@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::sled_tree::SledTree;
 use super::writer_state::WriterShared;
-use super::{DiskOptions, StorageError, change_bytes, directory};
+use super::{DiskOptions, StorageError, change_bytes, directory, row_files};
 use crate::failpoint;
 use crate::store::{State, Store};
 
@@ -35,6 +35,7 @@ pub(super) fn rebuild(
     shared: &WriterShared,
 ) -> Result<(SledTree, State), StorageError> {
     // The old directory is stale or corrupt, and it may be filling the disk, so delete it first.
+    row_files::remove_slowly(dir, PAUSE)?;
     directory::remove_slowly(dir, PAUSE)?;
     let new_dir = directory::rebuild_dir(dir);
     directory::remove(&new_dir)?;

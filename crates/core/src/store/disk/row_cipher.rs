@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::StorageError;
 use super::history::HistoryKeys;
-use super::rows::{ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY};
+use super::rows::{ENCRYPTED_CHUNKED_FORMAT, ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY};
 use crate::encryption::{EncryptionHeader, FileCipher, FileKind, Keys};
 
 /// The sled key of the encryption header.
@@ -32,7 +32,9 @@ impl RowCipher {
 
     /// Returns the cipher of the existing database in `dir`.
     pub(super) fn open(db: &sled::Db, dir: &Path, keys: &Keys) -> Result<Self, StorageError> {
-        if db.get(FORMAT_KEY)?.as_deref() != Some(ENCRYPTED_FORMAT.to_be_bytes().as_slice()) {
+        let format = db.get(FORMAT_KEY)?;
+        let is_format = |version: u32| format.as_deref() == Some(version.to_be_bytes().as_slice());
+        if !is_format(ENCRYPTED_FORMAT) && !is_format(ENCRYPTED_CHUNKED_FORMAT) {
             return Ok(Self { cipher: None, encrypted_rows: 0 });
         }
         let header = db.get(ENCRYPTION_HEADER_KEY)?;

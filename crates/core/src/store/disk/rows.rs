@@ -1,14 +1,18 @@
 //! The key and value layout of the sled tree.
 //!
-//! Key `f` holds the format version, and key `h` the state header. Each row has one sled entry,
-//! keyed by `c` + group key, `o` + proposing node ID, `g` + group key + 0x02 + gray release name,
-//! `n` + namespace ID, or `v` + table + KV name. Zero bytes in strings are escaped ([`text_key`]).
-//! History is stored in separate files.
+//! Key `f` holds the format version, key `h` the state header, and key `r` the extent of the row
+//! files. Each row has one sled entry, keyed by `c` + group key, `o` + proposing node ID, `g` + group
+//! key + 0x02 + gray release name, `n` + namespace ID, or `v` + table + KV name. Zero bytes in
+//! strings are escaped ([`text_key`]). History is stored in separate files.
 //!
-//! An entry's value is `tag | crc32c | row`. For a row larger than [`CHUNK_BYTES`], it is `tag |
-//! crc32c | length | chunks`, and the chunks are stored under the keys that sort next. The checksum
-//! covers the key and the row. Entry `h` also holds the count and sum of all checksums, which
-//! detects a missing or stale row of any type.
+//! An entry's value is `tag | crc32c | row`. For a row larger than [`MAX_INLINE_BYTES`], it is `tag |
+//! crc32c | file | offset | length`, which locates a record in the row files. The checksum covers
+//! the key and the row. Entry `h` also holds the count and sum of all checksums, which detects a
+//! missing or stale row of any type.
+//!
+//! Releases up to 0.6 had no row files. They stored rows of up to [`CHUNK_BYTES`] inline, and larger
+//! ones as `tag | crc32c | length | chunks`, with the chunks under the keys that sort next. Such an
+//! entry stays valid until its row changes, so an upgrade needs no rebuild.
 
 use bytes::Bytes;
 
@@ -19,22 +23,28 @@ use crate::model::{config, dedup, gray, namespace};
 use crate::store::RowChange;
 
 /// The version of the sled tree's key and value layout.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 3;
 /// The version of the same layout with encrypted rows ([`super::row_cipher`]).
-pub(super) const ENCRYPTED_FORMAT: u32 = 2;
+pub(super) const ENCRYPTED_FORMAT: u32 = 4;
+/// The version that releases up to 0.6 wrote.
+pub(super) const CHUNKED_FORMAT: u32 = 1;
+/// The version that releases up to 0.6 wrote with encrypted rows.
+pub(super) const ENCRYPTED_CHUNKED_FORMAT: u32 = 2;
 /// The sled key under which the layout version is stored.
 pub(super) const FORMAT_KEY: &[u8] = b"f";
 /// The sled key under which every batch writes the state header and the row totals.
 pub(super) const HEADER_KEY: &[u8] = b"h";
-/// Maximum bytes of a row per sled value; larger rows are split into chunks. sled moves a tree node
-/// over 128 KiB into a separate file that it never syncs, so nodes must stay smaller. A node has at
-/// most 17 entries before it is split, and 17 values of this size, with their keys, fit.
-pub(super) const CHUNK_BYTES: usize = 6 * 1024;
-/// [`CHUNK_BYTES`] as a `u32`, the type in which row lengths are stored.
-const CHUNK_BYTES_U32: u32 = 6 * 1024;
+/// The sled key under which every batch writes the [`RowExtent`].
+pub(super) const EXTENT_KEY: &[u8] = b"r";
+/// Maximum size of a row in a sled value. sled reads, caches and rewrites tree nodes of up to 17
+/// entries as a whole, so their size determines its CPU time and memory.
+pub(super) const MAX_INLINE_BYTES: usize = 512;
+/// Size of the chunks in which releases up to 0.6 stored a large row.
+pub(super) const CHUNK_BYTES: u32 = 6 * 1024;
 
 const INLINE: u8 = 0;
 const CHUNKED: u8 = 1;
+const IN_FILE: u8 = 2;
 
 /// The byte that replaces 0x00 in the text of a sled key. UTF-8 never contains 0xff, so keys stay
 /// distinct.
@@ -128,7 +138,7 @@ impl Totals {
         self.sum = self.sum.wrapping_add(checksum_term(entry, crc));
     }
 
-    fn subtract(&mut self, entry: &[u8], crc: u32) {
+    pub(super) fn subtract(&mut self, entry: &[u8], crc: u32) {
         self.rows = self.rows.wrapping_sub(1);
         self.sum = self.sum.wrapping_sub(checksum_term(entry, crc));
     }
@@ -176,7 +186,41 @@ fn take_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     bytes.split_first_chunk().map(|(first, rest)| (u64::from_be_bytes(*first), rest))
 }
 
-/// The decoded sled value of a row: its checksum, and the row or a description of its chunks.
+/// The place of a record in the row files. Locations sort in the order of their records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RowLocation {
+    pub(super) file: u32,
+    pub(super) offset: u32,
+    /// The length of the complete record.
+    pub(super) bytes: u32,
+}
+
+/// The decoded value of `EXTENT_KEY`: the end of the row files, and the size of their live records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct RowExtent {
+    /// The number of the file that receives the next record.
+    pub(super) newest: u32,
+    /// The offset of the next record in that file.
+    pub(super) end: u64,
+    pub(super) live_bytes: u64,
+}
+
+impl RowExtent {
+    pub(super) fn encode(self) -> Vec<u8> {
+        let Self { newest, end, live_bytes } = self;
+        [newest.to_be_bytes().as_slice(), &end.to_be_bytes(), &live_bytes.to_be_bytes()].concat()
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Result<Self, StorageError> {
+        let malformed = || StorageError::Malformed("extent of the row files");
+        let (newest, rest) = take_u32(value).ok_or_else(malformed)?;
+        let (end, rest) = take_u64(rest).ok_or_else(malformed)?;
+        let Some((live_bytes, [])) = take_u64(rest) else { return Err(malformed()) };
+        Ok(Self { newest, end, live_bytes })
+    }
+}
+
+/// The decoded sled value of a row: its checksum, and the row or the place that holds it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct EntryValue<'a> {
     pub(super) crc: u32,
@@ -185,23 +229,46 @@ pub(super) struct EntryValue<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Body<'a> {
-    /// The row itself, which fits in one sled value.
+    /// The row itself.
     Inline(&'a [u8]),
-    /// The length of a large row, and the number of chunks stored under the keys that follow.
+    /// The location of a large row.
+    InFile(RowLocation),
+    /// The length of a large row that an earlier release wrote, and the number of chunks stored
+    /// under the keys that follow.
     Chunked { length: u32, chunks: u32 },
 }
 
 impl<'a> EntryValue<'a> {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let crc = self.crc.to_be_bytes();
+        let value = |tag: u8, body: &[u8]| [&[tag], crc.as_slice(), body].concat();
+        match self.body {
+            Body::Inline(row) => value(INLINE, row),
+            Body::InFile(RowLocation { file, offset, bytes }) => {
+                value(IN_FILE, [file, offset, bytes].map(u32::to_be_bytes).as_flattened())
+            }
+            Body::Chunked { length, chunks } => {
+                value(CHUNKED, [length, chunks].map(u32::to_be_bytes).as_flattened())
+            }
+        }
+    }
+
     pub(super) fn decode(value: &'a [u8]) -> Result<Self, StorageError> {
         let malformed = || StorageError::Malformed("entry");
         let (tag, rest) = value.split_first().ok_or_else(malformed)?;
         let (crc, rest) = take_u32(rest).ok_or_else(malformed)?;
         let body = match *tag {
             INLINE => Body::Inline(rest),
+            IN_FILE => {
+                let (file, rest) = take_u32(rest).ok_or_else(malformed)?;
+                let (offset, rest) = take_u32(rest).ok_or_else(malformed)?;
+                let Some((bytes, [])) = take_u32(rest) else { return Err(malformed()) };
+                Body::InFile(RowLocation { file, offset, bytes })
+            }
             CHUNKED => {
                 let (length, rest) = take_u32(rest).ok_or_else(malformed)?;
                 let (chunks, rest) = take_u32(rest).ok_or_else(malformed)?;
-                if !rest.is_empty() || chunks != chunk_count(length) {
+                if !rest.is_empty() || chunks != length.div_ceil(CHUNK_BYTES) {
                     return Err(malformed());
                 }
                 Body::Chunked { length, chunks }
@@ -210,72 +277,9 @@ impl<'a> EntryValue<'a> {
         };
         Ok(Self { crc, body })
     }
-
-    const fn chunks(&self) -> u32 {
-        match self.body {
-            Body::Inline(_) => 0,
-            Body::Chunked { chunks, .. } => chunks,
-        }
-    }
-}
-
-const fn chunk_count(length: u32) -> u32 {
-    length.div_ceil(CHUNK_BYTES_U32)
 }
 
 /// Returns the checksum of an entry's key and complete row.
 pub(super) fn entry_crc(entry: &[u8], row: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(entry), row)
-}
-
-/// Adds to `batch` a write of `row` at sled key `entry`, or a deletion if `row` is `None`, and
-/// updates `totals`. `old` is the key's current value in the tree.
-pub(super) fn put(
-    batch: &mut sled::Batch,
-    totals: &mut Totals,
-    entry: &[u8],
-    row: Option<&[u8]>,
-    old: Option<&[u8]>,
-) -> Result<(), StorageError> {
-    let old = old.map(EntryValue::decode).transpose()?;
-    if let Some(old) = &old {
-        totals.subtract(entry, old.crc);
-    }
-    let chunks = match row {
-        Some(row) => insert(batch, totals, entry, row)?,
-        None => {
-            batch.remove(entry);
-            0
-        }
-    };
-    for index in chunks..old.map_or(0, |old| old.chunks()) {
-        batch.remove(chunk_key(entry, index));
-    }
-    Ok(())
-}
-
-fn insert(
-    batch: &mut sled::Batch,
-    totals: &mut Totals,
-    entry: &[u8],
-    row: &[u8],
-) -> Result<u32, StorageError> {
-    let crc = entry_crc(entry, row);
-    totals.add(entry, crc);
-    let crc = crc.to_be_bytes();
-    if row.len() <= CHUNK_BYTES {
-        batch.insert(entry, [&[INLINE], crc.as_slice(), row].concat());
-        return Ok(0);
-    }
-    let length =
-        u32::try_from(row.len()).map_err(|_| StorageError::Malformed("row: larger than 4 GiB"))?;
-    let chunks = chunk_count(length);
-    batch.insert(
-        entry,
-        [&[CHUNKED], crc.as_slice(), &length.to_be_bytes(), &chunks.to_be_bytes()].concat(),
-    );
-    for (index, chunk) in (0..chunks).zip(row.chunks(CHUNK_BYTES)) {
-        batch.insert(chunk_key(entry, index), chunk);
-    }
-    Ok(chunks)
 }

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::rows::{ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY, HEADER_KEY, HeaderRow};
+use super::rows::{
+    CHUNKED_FORMAT, ENCRYPTED_CHUNKED_FORMAT, ENCRYPTED_FORMAT, EXTENT_KEY, FORMAT, FORMAT_KEY,
+    HEADER_KEY, HeaderRow, RowExtent,
+};
 use super::{DiskOptions, StorageError, directory};
 use crate::proto;
 
@@ -61,12 +64,17 @@ pub(super) fn read_header(db: &sled::Db) -> Result<HeaderRow, StorageError> {
         .ok_or(StorageError::Malformed("store: the format version is missing"))?;
     let format = <[u8; 4]>::try_from(&*format).map_err(|_| StorageError::Malformed("format"))?;
     match u32::from_be_bytes(format) {
-        FORMAT | ENCRYPTED_FORMAT => {}
+        FORMAT | ENCRYPTED_FORMAT | CHUNKED_FORMAT | ENCRYPTED_CHUNKED_FORMAT => {}
         other => return Err(StorageError::Format(other)),
     }
     let value =
         db.get(HEADER_KEY)?.ok_or(StorageError::Malformed("store: the header is missing"))?;
     HeaderRow::decode(&value)
+}
+
+/// Reads the extent of the row files. A store that an earlier release wrote has none.
+pub(super) fn read_extent(db: &sled::Db) -> Result<RowExtent, StorageError> {
+    db.get(EXTENT_KEY)?.map_or(Ok(RowExtent::default()), |value| RowExtent::decode(&value))
 }
 
 pub(super) fn decode_header(header: &[u8]) -> Result<proto::StoreHeader, StorageError> {

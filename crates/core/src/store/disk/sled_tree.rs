@@ -1,4 +1,4 @@
-//! An open store directory: sled and the history files, kept consistent with each other.
+//! An open store directory: sled, the row files and the history files, kept consistent.
 
 use std::fs::File;
 use std::path::Path;
@@ -7,14 +7,19 @@ use std::sync::Arc;
 use super::history::{HistoryFiles, HistoryKeys};
 use super::merged_batch::MergedBatch;
 use super::row_cipher::RowCipher;
+use super::row_files::RowFiles;
+use super::row_writer::RowWriter;
 use super::rows::{self, HEADER_KEY, HeaderRow, Totals};
-use super::sled_db::{decode_applied_index, open_db, read_header};
+use super::sled_db::{decode_applied_index, open_db, read_extent, read_header};
 use super::{Batch, DiskOptions, StorageError, directory};
 use crate::failpoint;
 use crate::store::{HistoryEntry, RowChange, State};
 
 /// Compaction is overdue once the history files exceed their threshold by this many bytes.
 const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
+/// Bytes that compaction reads for each byte of new rows. If the oldest files hold only live rows,
+/// garbage then grows by at most a quarter of their size until compaction has passed them.
+const ROW_COMPACTION_FACTOR: u64 = 4;
 
 /// An open sled directory. Dropping it discards the changes that are not written yet.
 pub(super) struct SledTree {
@@ -23,7 +28,7 @@ pub(super) struct SledTree {
     /// write cache.
     log: File,
     cipher: RowCipher,
-    totals: Totals,
+    rows: RowWriter,
     /// The log index in the last written state header.
     applied: Option<u64>,
     /// The changes for the next write.
@@ -33,6 +38,8 @@ pub(super) struct SledTree {
     history_files: HistoryFiles,
     /// History bytes written since the last call to [`SledTree::take_history_growth`].
     history_growth: u64,
+    /// Bytes written to the row files since the last call to [`SledTree::compact_rows`].
+    row_growth: u64,
 }
 
 /// The urgency of history compaction.
@@ -58,25 +65,30 @@ impl SledTree {
         let cipher = RowCipher::open(&db, dir, &options.keys)?;
         let history_files = history(applied, cipher.history_keys(&options.keys))?;
         let merged_index = applied.unwrap_or_default();
-        Ok(Self { totals, applied, merged_index, ..Self::new(dir, db, cipher, history_files)? })
+        let tree = Self::new(dir, options, db, cipher, totals, history_files)?;
+        Ok(Self { applied, merged_index, ..tree })
     }
 
     fn new(
         dir: &Path,
+        options: &DiskOptions,
         db: sled::Db,
         cipher: RowCipher,
+        totals: Totals,
         history_files: HistoryFiles,
     ) -> Result<Self, StorageError> {
+        let files = RowFiles::open(dir, options.row_file_bytes, read_extent(&db)?)?;
         Ok(Self {
             db,
             log: File::options().read(true).write(true).open(dir.join("db"))?,
             cipher,
-            totals: Totals::default(),
+            rows: RowWriter { files, totals },
             applied: None,
             pending: MergedBatch::default(),
             merged_index: 0,
             history_files,
             history_growth: 0,
+            row_growth: 0,
         })
     }
 
@@ -86,7 +98,7 @@ impl SledTree {
         let cipher = RowCipher::create(&options.keys)?;
         let history_keys = cipher.history_keys(&options.keys);
         let history_files = HistoryFiles::create(dir, options.history_file_bytes, history_keys)?;
-        Self::new(dir, db, cipher, history_files)
+        Self::new(dir, options, db, cipher, Totals::default(), history_files)
     }
 
     /// Closes sled and returns the history files, still open.
@@ -135,21 +147,22 @@ impl SledTree {
     pub(super) fn write(&mut self) -> Result<(), StorageError> {
         // Write the history records first, because the state header in the sled batch counts them.
         self.write_history()?;
-        let (pending, mut batch) = (std::mem::take(&mut self.pending), sled::Batch::default());
+        let pending = std::mem::take(&mut self.pending);
+        let mut batch = sled::Batch::default();
+        let before = self.rows.files.bytes();
         for (entry, change) in pending.sorted_changes() {
-            // The write loads the same tree node, so reading the old value costs no extra I/O.
-            let old = self.db.get(&entry)?;
             let row = rows::encode_change(change);
             let row = row.as_deref().map(|row| self.cipher.encrypt(&entry, row)).transpose()?;
-            rows::put(&mut batch, &mut self.totals, &entry, row.as_deref(), old.as_deref())?;
+            self.rows.put(&self.db, &mut batch, &entry, row.as_deref())?;
         }
+        self.row_growth += self.rows.files.bytes() - before;
         self.cipher.put_metadata(&mut batch);
         let mut applied = self.applied;
         if let Some(header) = pending.header() {
-            batch.insert(HEADER_KEY, HeaderRow::encode(self.totals, header));
+            batch.insert(HEADER_KEY, HeaderRow::encode(self.rows.totals, header));
             applied = decode_applied_index(header)?;
         }
-        self.db.apply_batch(batch)?;
+        self.rows.apply(&self.db, batch)?;
         self.applied = applied;
         Ok(())
     }
@@ -204,6 +217,28 @@ impl SledTree {
             self.sync_rows()?;
             failpoint::point("history-durable");
             self.history_files.delete_oldest()?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether [`Self::compact_rows`] has work to do.
+    pub(super) fn needs_row_compaction(&self) -> bool {
+        self.rows.files.needs_compaction()
+    }
+
+    /// Compacts the row files if they need it. Reads about `min_bytes` bytes, or more if many rows
+    /// were written since the last call.
+    pub(super) fn compact_rows(&mut self, min_bytes: u64) -> Result<(), StorageError> {
+        let mut budget =
+            min_bytes.max(ROW_COMPACTION_FACTOR * std::mem::take(&mut self.row_growth));
+        while budget > 0
+            && self.needs_row_compaction()
+            && self.rows.compact_oldest(&self.db, &mut budget)?
+        {
+            // After a power loss, an older batch would refer to records that only this file holds.
+            self.sync_rows()?;
+            failpoint::point("rows-durable");
+            self.rows.files.delete_oldest()?;
         }
         Ok(())
     }

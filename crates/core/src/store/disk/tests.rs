@@ -1,12 +1,14 @@
 //! Tests of the on-disk store: round trips, disk failures and invalid directories. See
-//! [`corruption`] for crashes and corruption, [`history`] for history, and [`compaction`] for
-//! history compaction.
+//! [`corruption`] for crashes and corruption, [`history`] for history, [`compaction`] for history
+//! compaction, and [`row_files`] for large rows.
 
+mod chunked_rows;
 mod compaction;
 mod corruption;
 mod encryption;
 mod history;
 mod merging;
+mod row_files;
 mod zero_bytes;
 
 use std::fs;
@@ -19,6 +21,7 @@ use proptest::prelude::*;
 
 use super::fixtures::{BatchSource, assert_same, command, key, noise, publish, remove};
 use super::rebuild::write_diff;
+use super::rows::{Body, EntryValue, Totals, entry_crc};
 use super::scan::Slices;
 use super::sled_db::{catch_sled_panic, open_db};
 use super::sled_tree::SledTree;
@@ -61,6 +64,13 @@ fn sled_stats(dir: &Path) -> (usize, usize) {
     let db = open_db(dir, &options()).unwrap();
     let blobs = fs::read_dir(dir.join("blobs")).unwrap().count();
     (db.len(), blobs)
+}
+
+/// Adds a new sled entry that holds `row` to `batch`.
+fn put_inline(batch: &mut sled::Batch, totals: &mut Totals, key: &[u8], row: &[u8]) {
+    let crc = entry_crc(key, row);
+    totals.add(key, crc);
+    batch.insert(key, EntryValue { crc, body: Body::Inline(row) }.encode());
 }
 
 async fn write_commands(dir: &Path, commands: Vec<Command>) -> BatchSource {
@@ -142,38 +152,20 @@ fn load_reports_missing_directory_as_empty() {
 }
 
 #[tokio::test]
-async fn large_rows_are_chunked_and_chunks_are_deleted_with_them() {
+async fn large_rows_stay_out_of_sled() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
-    let mut commands: Vec<_> =
-        (0..8).map(|number| publish(number, noise(number.into(), 700_000))).collect();
-    let source = write_commands(&dir, commands.clone()).await;
-    assert_same(&load(&dir), &source.state());
-    let (keys, blobs) = sled_stats(&dir);
-    // Expect one key plus 114 chunk keys for each of the eight configs, three deduplication
-    // windows, the state header and the format version.
-    assert_eq!((keys, blobs), (8 * 115 + 3 + 2, 0));
-
-    let temp_dir = tempfile::tempdir().unwrap();
-    let dir = temp_dir.path().join("sled");
-    commands.extend([publish(0, noise(1, 20)), publish(1, noise(2, 50_000)), remove(2)]);
+    let sizes = (0..).zip([0, 300, 513, 4096, 700_000]);
+    let commands = sizes.map(|(number, bytes)| publish(number, noise(1, bytes))).collect();
     let source = write_commands(&dir, commands).await;
     assert_same(&load(&dir), &source.state());
-    let (keys, _) = sled_stats(&dir);
-    assert_eq!(keys, 5 * 115 + 1 + 10 + 3 + 2);
-}
-
-#[test]
-fn scan_resumes_at_slice_boundary() {
-    let temp_dir = tempfile::tempdir().unwrap();
-    let dir = temp_dir.path().join("sled");
-    let source = run(async { write_commands(&dir, (0..60).map(nth_command).collect()).await });
-    // These sizes make the scan reopen sled after every key, within a chunked row, and between
-    // rows.
-    for (unread_bytes, min_bytes) in [(0, 1), (0, 5_000), (0, 6_144), (400_000, 40_000)] {
-        let slices = Slices { unread_bytes, min_bytes };
-        assert_same(&load::read_sliced(&dir, &options(), slices).unwrap(), &source.state());
-    }
+    // Expect one key for each config, three deduplication windows, the state header, the format
+    // version and the extent of the row files.
+    assert_eq!(sled_stats(&dir), (5 + 3 + 3, 0));
+    let db = open_db(&dir, &options()).unwrap();
+    let sizes = db.scan_prefix(b"c").values().map(|value| value.unwrap().len());
+    let is_location = |bytes: usize| bytes == 1 + 4 + 12;
+    assert_eq!(sizes.map(is_location).collect::<Vec<_>>(), [false, false, true, true, true]);
 }
 
 /// Returns the command at log index `index` of a deterministic workload.
@@ -410,7 +402,7 @@ fn load_rejects_newer_format() {
     let dir = temp_dir.path().join("sled");
     run(async { write_commands(&dir, (0..10).map(nth_command).collect()).await });
     let db = open_db(&dir, &options()).unwrap();
-    db.insert(b"f", &3_u32.to_be_bytes()).unwrap();
+    db.insert(b"f", &5_u32.to_be_bytes()).unwrap();
     drop(db);
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
 }
@@ -419,12 +411,13 @@ fn load_rejects_newer_format() {
 fn load_detects_rows_that_do_not_match_header() {
     // Edit sled entries without updating the stored row totals. sled itself sees no corruption.
     type Edit = fn(&sled::Db);
-    let edits: [Edit; 5] = [
+    let edits: [Edit; 6] = [
         |db| drop(db.remove([b"o".as_slice(), &1_u64.to_be_bytes()].concat()).unwrap()),
         |db| drop(db.remove(super::rows::config_key(&key(14))).unwrap()),
         |db| drop(db.insert(b"c\0", b"").unwrap()),
         |db| drop(db.insert(b"z", b"").unwrap()),
         |db| drop(db.remove(b"h").unwrap()),
+        |db| drop(db.remove(b"r").unwrap()),
     ];
     for (number, edit) in edits.iter().enumerate() {
         let temp_dir = tempfile::tempdir().unwrap();

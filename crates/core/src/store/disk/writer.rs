@@ -24,8 +24,10 @@ use crate::store::{HistoryEntry, Store};
 
 /// Time without a batch after which the disk is considered idle.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
-/// Minimum and maximum bytes copied per history compaction step.
-const COMPACTION_STEP_BYTES: (u64, u64) = (1024 * 1024, 16 * 1024 * 1024);
+/// Minimum size of a compaction step, in the history files or the row files.
+const MIN_COMPACTION_STEP_BYTES: u64 = 1024 * 1024;
+/// Maximum bytes copied per history compaction step.
+const MAX_COMPACTION_STEP_BYTES: u64 = 16 * 1024 * 1024;
 /// Under load, a compaction step is due after this much history was written, or after
 /// [`DiskOptions::linger`].
 const COMPACTION_STEP_GROWTH_BYTES: u64 = 4 * 1024 * 1024;
@@ -96,6 +98,7 @@ impl DiskWriter {
             }
             self.with_tree(SledTree::write_history);
             self.compact_history(is_idle);
+            self.with_tree(|tree| tree.compact_rows(MIN_COMPACTION_STEP_BYTES));
         }
         self.write();
         if self.tree.is_some()
@@ -261,8 +264,9 @@ impl DiskWriter {
     /// neither is needed.
     fn idle_timeout(&self) -> Option<Duration> {
         let tree = self.tree.as_ref()?;
-        let has_work =
-            self.pending_since.is_some() || tree.compaction_need() != CompactionNeed::NotNeeded;
+        let has_work = self.pending_since.is_some()
+            || tree.compaction_need() != CompactionNeed::NotNeeded
+            || tree.needs_row_compaction();
         has_work.then_some(IDLE_TIMEOUT)
     }
 
@@ -280,8 +284,8 @@ impl DiskWriter {
         self.last_compaction = Some(Instant::now());
         let (position, members) = *self.shared.compaction_turn.lock();
         let is_turn = tree.merged_index() / TURN_ENTRIES % members == position;
-        let (min_bytes, max_bytes) = COMPACTION_STEP_BYTES;
-        let copied = (2 * members * tree.take_history_growth()).clamp(min_bytes, max_bytes);
+        let copied = (2 * members * tree.take_history_growth())
+            .clamp(MIN_COMPACTION_STEP_BYTES, MAX_COMPACTION_STEP_BYTES);
         let should_compact = match tree.compaction_need() {
             CompactionNeed::NotNeeded => false,
             CompactionNeed::Due => is_idle || is_turn,

@@ -31,7 +31,8 @@ pub struct StateBuilder {
 
 /// Builds a map with well-filled B-tree nodes. Sorted insertion would leave every node half empty,
 /// so three of every five entries are inserted first, and the other two fill the gaps.
-fn build_packed_map<K: Ord + Clone, V: Clone>(entries: Vec<(K, V)>) -> OrdMap<K, V> {
+fn build_packed_map<K: Ord + Clone, V: Clone>(mut entries: Vec<(K, V)>) -> OrdMap<K, V> {
+    entries.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
     let mut map = OrdMap::new();
     let mut deferred = Vec::with_capacity(entries.len() / 5 * 2 + 2);
     for (number, (key, value)) in entries.into_iter().enumerate() {

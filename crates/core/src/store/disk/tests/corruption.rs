@@ -145,10 +145,10 @@ fn corrupt_file(dir: &Path, round: u64) -> String {
     let files = files(dir);
     let random = noise(round, 16);
     let number = u64::from_le_bytes(random[..8].try_into().unwrap());
-    // Usually corrupt the largest file.
+    // Usually corrupt sled's log or the row file.
     let file = match round % 4 {
         0 => &files[usize::try_from(round / 4).unwrap() % files.len()],
-        _ => files.iter().max_by_key(|file| fs::metadata(file).unwrap().len()).unwrap(),
+        _ => &dir.join(if (round / 8).is_multiple_of(2) { "db" } else { "rows.00000000" }),
     };
     let mut bytes = fs::read(file).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);

@@ -11,7 +11,7 @@ use crate::encryption::{
 };
 use crate::store::Store;
 use crate::store::disk::fixtures::read_history;
-use crate::store::disk::rows::{self, Body, EntryValue, HEADER_KEY, HeaderRow};
+use crate::store::disk::rows::{self, HEADER_KEY, HeaderRow};
 
 const MARKER: &[u8] = b"plaintext-marker";
 
@@ -70,7 +70,7 @@ impl KeyProvider for ToyKeys {
 
 pub(super) fn with_keys(masks: &[u8]) -> DiskOptions {
     let keys = Keys::new(Arc::new(ToyKeys(masks.to_vec())));
-    DiskOptions { keys, history_file_bytes: 20_000, ..options() }
+    DiskOptions { keys, history_file_bytes: 20_000, row_file_bytes: 20_000, ..options() }
 }
 
 pub(super) fn load_with(dir: &Path, masks: &[u8]) -> State {
@@ -85,7 +85,7 @@ fn load_failure(dir: &Path, masks: &[u8]) -> DecryptFailure {
     error.failure
 }
 
-/// Writes small and chunked rows, with history in several files. Returns the state.
+/// Writes small and large rows, with history in several files. Returns the state.
 async fn write_markers(dir: &Path, masks: &[u8]) -> State {
     let disk = DiskStore::open(dir, &with_keys(masks), &State::default()).unwrap();
     let mut source = BatchSource::default();
@@ -138,12 +138,12 @@ async fn load_rejects_modified_row_with_valid_checksums() {
     let db = open_db(&dir, &options()).unwrap();
     let entry = rows::config_key(&key(9));
     let old = db.get(&entry).unwrap().unwrap();
-    let Body::Inline(row) = EntryValue::decode(&old).unwrap().body else { panic!("chunked") };
+    let Body::Inline(row) = EntryValue::decode(&old).unwrap().body else { panic!("not inline") };
     let HeaderRow { mut totals, header } =
         HeaderRow::decode(&db.get(HEADER_KEY).unwrap().unwrap()).unwrap();
     // Store the row under another key too.
     let mut batch = sled::Batch::default();
-    rows::put(&mut batch, &mut totals, &rows::config_key(&key(8)), Some(row), None).unwrap();
+    put_inline(&mut batch, &mut totals, &rows::config_key(&key(8)), row);
     batch.insert(HEADER_KEY, HeaderRow::encode(totals, &header));
     db.apply_batch(batch).unwrap();
     db.flush().unwrap();

@@ -1,5 +1,6 @@
 //! Tests that keys with zero bytes are not confused with the chunk keys of a large row.
 
+use super::chunked_rows::write_chunked;
 use super::*;
 use crate::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use crate::store::disk::rows;
@@ -13,14 +14,26 @@ fn put(name: &str, bytes: usize) -> Command {
 /// Returns writes of one chunked row and two small ones. Without escaping, the second key would
 /// equal the key of the first row's first chunk, and the third would sort between two chunks.
 fn colliding_writes() -> Vec<Command> {
-    vec![put("a", 3 * rows::CHUNK_BYTES), put("a\0\0\0\0\0", 10), put("a\0\0\0\0\0:80", 10)]
+    vec![
+        put("a", 3 * rows::CHUNK_BYTES as usize),
+        put("a\0\0\0\0\0", 10),
+        put("a\0\0\0\0\0:80", 10),
+    ]
 }
 
 #[tokio::test]
 async fn store_loads_keys_with_zero_bytes_after_writes() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
-    let source = write_commands(&dir, colliding_writes()).await;
+    let mut commands = colliding_writes().into_iter();
+    let mut source = BatchSource::default();
+    source.step(commands.next().unwrap());
+    write_chunked(&dir, &options(), &source.state());
+    let disk = DiskStore::open(&dir, &options(), &load(&dir)).unwrap();
+    for command in commands {
+        disk.submit(source.step(command)).await;
+    }
+    disk.close().await;
     assert_same(&load(&dir), &source.state());
 }
 
@@ -37,7 +50,7 @@ async fn store_with_unescaped_key_is_rebuilt_once() {
     for change in &batch.changes {
         let (mut key, row) = (rows::key_for_change(change), rows::encode_change(change));
         key.iter_mut().filter(|byte| **byte == 0xff).for_each(|byte| *byte = 0);
-        rows::put(&mut staged, &mut totals, &key, row.as_deref(), None).unwrap();
+        put_inline(&mut staged, &mut totals, &key, &row.unwrap());
     }
     staged.insert(rows::HEADER_KEY, rows::HeaderRow::encode(totals, &batch.header));
     open_db(&dir, &options()).unwrap().apply_batch(staged).unwrap();

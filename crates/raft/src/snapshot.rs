@@ -320,7 +320,7 @@ impl SnapshotDir {
     pub(crate) fn build(
         &self,
         host: &Host,
-        state: &State,
+        state: State,
         meta: SnapshotMeta,
     ) -> io::Result<RaftSnapshot> {
         let Some(id) = &meta.last_log_id else {

@@ -121,7 +121,8 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         // An upgrade keeps the on-disk store. Releases up to 0.6 cannot read row files, so the
         // rollback moves it aside, once.
         for node in auth.cluster.nodes() {
-            let is_rejected = |number| node.data_dir().join(format!("sled/store.bad.{number}")).exists();
+            let is_rejected =
+                |number| node.data_dir().join(format!("sled/store.bad.{number}")).exists();
             assert_eq!([1, 2].map(is_rejected), [stage > 0, false], "{}", node.log());
         }
     }

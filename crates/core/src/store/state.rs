@@ -18,7 +18,7 @@ use imbl::OrdMap;
 use self::data_size::DataSize;
 pub use self::data_size::{DataGrowth, GrowthKind};
 pub use self::from_rows::StateBuilder;
-use self::history::HistoryIndex;
+pub(super) use self::history::HistoryIndex;
 pub use self::history::HistoryMeasure;
 pub use self::history::losses::HistoryLoss;
 use crate::command::{ChangeEvent, Command, Proposal, Reply};
@@ -468,5 +468,10 @@ impl State {
         let namespaces = self.namespaces.values().map(|namespace| namespace::row(namespace));
         let kv_entries = self.kv_entries.iter().map(|(key, kv_entry)| kv::row(key, kv_entry));
         configs.chain(origins).chain(grays).chain(namespaces).chain(kv_entries)
+    }
+
+    /// Releases everything except the history.
+    pub(super) fn into_history(self) -> HistoryIndex {
+        self.history_index
     }
 }

@@ -183,7 +183,7 @@ fn copied_snapshot_blocks_are_encrypted_with_active_key() {
     let kept = store.snapshot().all_history().nth(15).unwrap().read().unwrap();
     let mut path = temp_dir.path().join("plain.snap");
     let (_, mut blocks) =
-        snapshot::write_reusing(&store.snapshot(), 1, &path, &keys, None, |_| Ok(())).unwrap();
+        snapshot::write_reusing(store.snapshot(), 1, &path, &keys, None, |_| Ok(())).unwrap();
     let contains_content =
         |file: &[u8]| file.windows(16).any(|it| it == &kept.payload.content()[..16]);
     assert!(contains_content(&fs::read(&path).unwrap()));
@@ -197,7 +197,8 @@ fn copied_snapshot_blocks_are_encrypted_with_active_key() {
         let previous = PreviousSnapshot { path, blocks };
         path = temp_dir.path().join(format!("{round}.snap"));
         (_, blocks) =
-            snapshot::write_reusing(&state, 1, &path, &keys, Some(&previous), |_| Ok(())).unwrap();
+            snapshot::write_reusing(state.clone(), 1, &path, &keys, Some(&previous), |_| Ok(()))
+                .unwrap();
 
         let only_key = Keyring::new(vec![key(&format!("k{number}"), number)], Host::default());
         let (loaded, _) = snapshot::read_with_keys(&path, &only_key.keys()).unwrap();

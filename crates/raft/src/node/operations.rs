@@ -245,9 +245,7 @@ impl Node {
     /// [`BackupError`] if the read barrier fails, or the snapshot cannot be written or verified.
     pub async fn open_backup(&self, deadline: Instant) -> Result<OpenBackup, BackupError> {
         self.read_barrier(deadline).await?;
-        let (at, state) = self.inner.snapshotter.take_snapshot_with_state().await?;
-        let state_hash = state.hash();
-        drop(state);
+        let (at, state_hash) = self.inner.snapshotter.take_snapshot_with_hash().await?;
         let host = self.inner.context.tasks.host();
         Ok(self.inner.backups.open_snapshot(host, at, state_hash).await?)
     }

@@ -441,7 +441,7 @@ pub(crate) async fn build(
     let inner = host.clone();
     host.run_blocking(move || {
         let (last_log_id, last_membership) = position(&state)?;
-        snapshots.build(&inner, &state, SnapshotMeta { last_log_id, last_membership })
+        snapshots.build(&inner, state, SnapshotMeta { last_log_id, last_membership })
     })
     .await?
 }

@@ -28,7 +28,7 @@ fn open_dir(temp_dir: &Path) -> SnapshotDir {
 fn startup_reads_only_header_and_verifies_rest_later() {
     let (temp_dir, host) = (tempfile::tempdir().unwrap(), Host::default());
     let (state, meta) = at(5);
-    open_dir(temp_dir.path()).build(&host, &state, meta.clone()).unwrap();
+    open_dir(temp_dir.path()).build(&host, state.clone(), meta.clone()).unwrap();
     let dir = open_dir(temp_dir.path());
     let position = |dir: &SnapshotDir| dir.current().unwrap().meta.last_log_id;
     assert_eq!((position(&dir), dir.verified()), (Some(log_id(1, 5)), None));
@@ -45,7 +45,7 @@ fn startup_reads_only_header_and_verifies_rest_later() {
     assert_eq!(position(&dir), Some(log_id(1, 5)), "startup reads only the header");
     assert!(!dir.verify_newest(&host));
     assert_eq!(dir.verified(), None);
-    dir.build(&host, &state, meta).unwrap();
+    dir.build(&host, state, meta).unwrap();
     assert_eq!((position(&dir), dir.verified()), (Some(log_id(1, 5)), Some(log_id(1, 5))));
     assert!(open_dir(temp_dir.path()).verify_newest(&host));
 }
@@ -56,7 +56,7 @@ fn loaded_snapshot_is_verified_and_corrupt_one_is_not_adopted() {
     let dir = open_dir(temp_dir.path());
     for index in [5, 9] {
         let (state, meta) = at(index);
-        dir.build(&host, &state, meta).unwrap();
+        dir.build(&host, state, meta).unwrap();
     }
     let path = dir.current().unwrap().snapshot.path().to_owned();
     let bytes = fs::read(&path).unwrap();
@@ -78,7 +78,7 @@ fn old_and_temporary_files_are_discarded() {
     };
     for index in [5, 9, 12] {
         let (state, meta) = at(index);
-        dir.build(&Host::default(), &state, meta).unwrap();
+        dir.build(&Host::default(), state, meta).unwrap();
     }
     fs::write(temp_dir.path().join("incoming-3.tmp"), "begun").unwrap();
     let dir = open_dir(temp_dir.path());
@@ -98,7 +98,7 @@ fn late_build_does_not_replace_newer_snapshot() {
     let dir = SnapshotDir::open(temp_dir.path(), Arc::new(OnceLock::from(7))).unwrap();
     for (index, current) in [(5, 5), (9, 9), (7, 9)] {
         let (state, meta) = at(index);
-        dir.build(&Host::default(), &state, meta).unwrap();
+        dir.build(&Host::default(), state, meta).unwrap();
         let newest = dir.current().unwrap().meta.last_log_id;
         assert_eq!(newest, Some(log_id(1, current)), "after {index}");
     }
@@ -110,7 +110,7 @@ fn concurrent_builds_of_one_snapshot_all_succeed() {
     let (dir, (state, meta)) = (open_dir(temp_dir.path()), at(5));
     std::thread::scope(|scope| {
         for _ in 0..8 {
-            scope.spawn(|| dir.build(&host, &state, meta.clone()).unwrap());
+            scope.spawn(|| dir.build(&host, state.clone(), meta.clone()).unwrap());
         }
     });
     assert!(open_dir(temp_dir.path()).verify_newest(&host));

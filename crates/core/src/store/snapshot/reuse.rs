@@ -13,10 +13,10 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use super::State;
 use super::block::{BlockHeader, CompressedBlock};
 use super::block_cipher::BlockCipher;
 use crate::store::HistoryEntry;
+use crate::store::state::HistoryIndex;
 
 /// A snapshot file that this process wrote.
 #[derive(Debug)]
@@ -73,9 +73,9 @@ impl HistoryRange {
         self.digest_sum = self.digest_sum.wrapping_add(entry.digest());
     }
 
-    /// Returns whether `state` has exactly these entries within the range's IDs.
-    fn is_unchanged_in(&self, state: &State) -> bool {
-        let following = state.history_from(*self.ids.start());
+    /// Returns whether `history` has exactly these entries within the range's IDs.
+    fn is_unchanged_in(&self, history: &HistoryIndex) -> bool {
+        let following = history.from(*self.ids.start());
         let mut entries = following.take_while(|entry| self.ids.contains(&entry.id));
         let Some(first) = entries.next() else { return false };
         let mut current = Self::new(first);
@@ -85,16 +85,16 @@ impl HistoryRange {
 }
 
 impl PreviousSnapshot {
-    /// Returns the block that starts with the entry `id`, if its entries are unchanged in `state`
+    /// Returns the block that starts with the entry `id`, if its entries are unchanged in `history`
     /// and it passes verification. Blocks.
     pub(super) fn unchanged_block(
         &self,
         id: u64,
-        state: &State,
+        history: &HistoryIndex,
     ) -> Option<(HistoryRange, CompressedBlock)> {
         let blocks = &self.blocks.blocks;
         let position = blocks.binary_search_by_key(&id, |block| *block.entries.ids.start()).ok()?;
-        let block = blocks.get(position).filter(|block| block.entries.is_unchanged_in(state))?;
+        let block = blocks.get(position).filter(|block| block.entries.is_unchanged_in(history))?;
         match self.read(&block.location) {
             Ok(compressed) => Some((block.entries.clone(), compressed)),
             Err(error) => {

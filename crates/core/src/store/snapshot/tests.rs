@@ -1,15 +1,19 @@
 //! Round-trip and corruption tests of the snapshot file format.
 
 use std::fs;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
     BLOCK_BYTES, END_MAGIC, MAX_ROW_BYTES, SnapshotFileError, finish_rename, fuzz_block, read,
-    read_header, verify, write,
+    read_header, verify, write, write_reusing,
 };
+use crate::command::{Command, SetNamespace};
+use crate::encryption::Keys;
 use crate::file_io::slow_delete;
+use crate::key::NamespaceId;
 use crate::store::State;
 use crate::store::disk::fixtures::{assert_same, command, noise, publish, state_after};
 
@@ -33,6 +37,28 @@ fn read_bytes(bytes: &[u8]) -> Result<State, SnapshotFileError> {
 
 fn small() -> State {
     state_after(vec![publish(1, Bytes::from_static(b"some content")), publish(2, noise(1, 90))])
+}
+
+#[test]
+fn state_is_released_before_its_history_is_written() {
+    let id = NamespaceId::parse("dev").unwrap();
+    let namespace =
+        SetNamespace { id, name: "dev".to_owned(), description: String::new(), is_new: true };
+    let mut commands = vec![Command::RaiseLevel { level: 3 }, Command::SetNamespace(namespace)];
+    commands.extend((0..30).map(|seed| publish(1, noise(seed, 100_000))));
+    let state = state_after(commands);
+    // A namespace stands for all rows, because a config has no weak references.
+    let namespace = Arc::downgrade(state.namespaces().next().unwrap());
+    let temp_dir = tempfile::tempdir().unwrap();
+    let path = temp_dir.path().join("a.snap");
+    let mut references = Vec::new();
+    // Only the history is large enough to reach the throttle.
+    let throttle = |_| {
+        references.push(namespace.strong_count());
+        Ok(())
+    };
+    write_reusing(state, 1, &path, &Keys::default(), None, throttle).unwrap();
+    assert_eq!(references.first(), Some(&0));
 }
 
 proptest! {

@@ -22,6 +22,7 @@ use crate::file_io::slow_delete::discard;
 use crate::proto::{self, encode_exact};
 use crate::store::HistoryEntry;
 use crate::store::disk::directory;
+use crate::store::state::HistoryIndex;
 
 /// A fast zstd level, because the writer may share two cores with the entire server. On text, the
 /// negative levels save at most a quarter of the time, and write up to half as much again.
@@ -61,16 +62,19 @@ pub fn write_with_keys(
     keys: &Keys,
     throttle: impl FnMut(usize) -> io::Result<()>,
 ) -> Result<SnapshotFileInfo, SnapshotFileError> {
-    write_reusing(state, cluster_id, path, keys, None, throttle).map(|(info, _)| info)
+    write_reusing(state.clone(), cluster_id, path, keys, None, throttle).map(|(info, _)| info)
 }
 
 /// Writes like [`write_with_keys`], but copies the unchanged history blocks of `previous`. They are
 /// encrypted anew, like the rest of the file. Also returns the blocks for the next call.
 ///
+/// Releases the configs of `state` before it writes the history, which takes much longer. Unless the
+/// caller keeps a clone, contents that are overwritten meanwhile then leave memory at once.
+///
 /// # Errors
 /// Fails like [`write_with_keys`]. A missing or corrupt `previous` file is not an error.
 pub fn write_reusing(
-    state: &State,
+    state: State,
     cluster_id: u64,
     path: &Path,
     keys: &Keys,
@@ -142,7 +146,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
 
     fn state(
         mut self,
-        state: &State,
+        state: State,
         cluster_id: u64,
         cipher: Option<FileCipher>,
         previous: Option<&PreviousSnapshot>,
@@ -167,7 +171,7 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         for row in state.rows_without_history() {
             self.row(&row)?;
         }
-        self.history(state, previous)?;
+        self.history(&state.into_history(), previous)?;
         self.finish_block()?;
         if let Some(cipher) = &mut self.cipher {
             block::encode_last(cipher, &mut self.out)?;
@@ -181,13 +185,17 @@ impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
         Ok((info, HistoryBlocks { blocks: self.reusable, cipher: self.cipher }))
     }
 
-    fn history(&mut self, state: &State, previous: Option<&PreviousSnapshot>) -> io::Result<()> {
+    fn history(
+        &mut self,
+        history: &HistoryIndex,
+        previous: Option<&PreviousSnapshot>,
+    ) -> io::Result<()> {
         let mut last_copied_id = 0;
-        for entry in state.all_history() {
+        for entry in history.all() {
             if entry.id <= last_copied_id {
                 continue;
             }
-            match previous.and_then(|previous| previous.unchanged_block(entry.id, state)) {
+            match previous.and_then(|previous| previous.unchanged_block(entry.id, history)) {
                 Some((entries, compressed)) => {
                     self.finish_block()?;
                     last_copied_id = *entries.ids.end();

@@ -51,7 +51,7 @@ impl HistoryMeasure {
 
 /// History entries by ID and by config. A clone is O(1) and independent.
 #[derive(Debug, Clone, Default)]
-pub(super) struct HistoryIndex {
+pub(in crate::store) struct HistoryIndex {
     by_id: IdMap<Arc<HistoryEntry>>,
     /// The entry IDs of each config, oldest first.
     by_key: OrdMap<GroupKey, HistoryIds>,
@@ -114,7 +114,7 @@ impl HistoryIndex {
         self.by_id.get(id)
     }
 
-    pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Arc<HistoryEntry>> {
+    pub(in crate::store) fn all(&self) -> impl DoubleEndedIterator<Item = &Arc<HistoryEntry>> {
         self.by_id.values()
     }
 
@@ -124,7 +124,7 @@ impl HistoryIndex {
     }
 
     /// Iterates over the entries starting at `id`, oldest first.
-    pub(super) fn from(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
+    pub(in crate::store) fn from(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
         self.by_id.values_from(id)
     }
 

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_core::store::State;
 use tokio::time::timeout;
 
 use crate::node::base_parts::NodeContext;
@@ -76,11 +75,11 @@ impl Snapshotter {
     /// # Errors
     /// Fails without side effects if nothing has been applied or the file cannot be written.
     pub(crate) async fn take_snapshot(&self) -> io::Result<LogIndex> {
-        Ok(self.take_snapshot_with_state().await?.0.index)
+        Ok(self.take_snapshot_with_hash().await?.0.index)
     }
 
-    /// Like [`Self::take_snapshot`], but returns the snapshot's log ID and the state that it holds.
-    pub(crate) async fn take_snapshot_with_state(&self) -> io::Result<(LogId, State)> {
+    /// Like [`Self::take_snapshot`], but returns the snapshot's log ID and the hash of its state.
+    pub(crate) async fn take_snapshot_with_hash(&self) -> io::Result<(LogId, [u8; 16])> {
         let _one_at_a_time = self.lock.lock().await;
         let state = self.replica.store.snapshot();
         let at = state.header().applied.map(|(term, index)| log_id(term, index));
@@ -89,12 +88,13 @@ impl Snapshotter {
                 "cannot take a snapshot: no log entry has been applied yet",
             ));
         };
+        let state_hash = state.hash();
         // Without new entries, the caller gets the existing file, which may be old.
         if self.replica.snapshots.verified() < Some(at) || self.is_damaged().await {
             // A store that is behind the newest snapshot is rebuilt after a crash. That is slow but
             // safe, so the result does not matter.
             drop(timeout(STORE_SYNC_TIMEOUT, self.replica.disk.sync()).await);
-            build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state.clone()).await?;
+            build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state).await?;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
             // Wait until Raft has registered the snapshot, which it does asynchronously, so that
             // the caller sees it in the node's status.
@@ -111,6 +111,6 @@ impl Snapshotter {
                 );
             }
         }
-        Ok((at, state))
+        Ok((at, state_hash))
     }
 }

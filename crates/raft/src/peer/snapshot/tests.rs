@@ -62,7 +62,7 @@ fn snapshot(dir: &SnapshotDir, index: u64) -> RaftSnapshot {
     store.apply().set_applied(1, index, Revision(index + 1));
     let last_log_id = Some(log_id(1, index));
     let meta = SnapshotMeta { last_log_id, last_membership: Default::default() };
-    dir.build(&Host::default(), &store.snapshot(), meta).unwrap()
+    dir.build(&Host::default(), store.snapshot(), meta).unwrap()
 }
 
 fn directory() -> (TempDir, Arc<SnapshotDir>) {

@@ -66,8 +66,9 @@ impl Snapshots {
     /// Returns the blocks of the previous snapshot that can be copied for `state`.
     fn copyable(&self, state: &State) -> Vec<Vec<u8>> {
         let Some(previous) = &self.previous else { return Vec::new() };
-        let ids = state.all_history().map(|entry| entry.id);
-        let blocks = ids.filter_map(|id| previous.unchanged_block(id, state));
+        let history = state.clone().into_history();
+        let ids = history.all().map(|entry| entry.id);
+        let blocks = ids.filter_map(|id| previous.unchanged_block(id, &history));
         blocks.map(|(_, compressed)| compressed.data).collect()
     }
 
@@ -80,7 +81,7 @@ impl Snapshots {
         let copyable = self.copyable(&state);
         let previous = self.previous.as_ref();
         let (info, blocks) =
-            write_reusing(&state, 1, &path, &Keys::default(), previous, |_| Ok(())).unwrap();
+            write_reusing(state.clone(), 1, &path, &Keys::default(), previous, |_| Ok(())).unwrap();
         let (loaded, loaded_info) = read(&path).unwrap();
         assert_same(&loaded, &state);
         assert_eq!(loaded_info, info);

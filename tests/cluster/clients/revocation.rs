@@ -242,7 +242,11 @@ async fn earlier_release_does_not_take_revocation_for_crash() {
     auth.wait_applied().await;
     let _orders = start_orders(&auth, 2, "127.0.5.1", auth.token("dev")).await;
     let text = warning(&auth, &["user", "disable", "dev"]).await;
-    assert!(text.contains("cannot count"), "{text}");
+    // Nodes count the affected clients from 0.6.0 on.
+    let version = std::process::Command::new(old_binary()).arg("--version").output().unwrap();
+    let can_count = !version.stdout.starts_with(b"quorate 0.5.");
+    let expected = if can_count { "affects 1 connected client" } else { "cannot count" };
+    assert!(text.contains(expected), "{text}");
     wait_for_output(&auth, &["client", "show", "orders"], "moved by Quorate").await;
     assert_eq!(get(&auth, "clients?client=orders").await["clients"][0]["crashes"], 0);
 

@@ -408,8 +408,13 @@ async fn follower_recognizes_resumed_leader_on_first_contact() {
         (age.unwrap() < 1.0).then_some(())
     })
     .await;
-    let state = state().await;
-    assert!(state.leader.is_some() || state.term > term, "{state:?}");
+    // The contact wakes a separate task, which publishes the leader. Without that signal, the task
+    // would sleep for four election timeouts, about twice this deadline.
+    wait_until("the resumed leader", Duration::from_millis(1500), async || {
+        let state = state().await;
+        (state.leader.is_some() || state.term > term).then_some(())
+    })
+    .await;
 }
 
 async fn assert_quorum_loss_is_logged(mut cluster: Cluster, survivor: usize) {

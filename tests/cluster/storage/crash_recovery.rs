@@ -107,7 +107,6 @@ crashes!(crash_under_load:
     snapshot_recovers_after_file_written at "snapshot-written",
     snapshot_recovers_after_file_renamed at "snapshot-named",
     snapshot_recovers_after_pruning at "snapshot-pruned",
-    store_recovers_after_rows_appended at "rows-appended",
     store_recovers_after_batch_written at "store-batch-written",
 );
 
@@ -121,6 +120,34 @@ crashes!(crash_during_snapshot_install:
     store_rebuild_recovers_after_old_store_moved at "store-rebuild-old-moved",
     store_rebuild_recovers_after_rename at "store-rebuild-named",
 );
+
+/// The crash leaves records in a row file that no sled batch refers to.
+#[tokio::test]
+#[ignore = "faults: crashes a node at a failpoint"]
+async fn store_recovers_after_rows_appended() {
+    let mut cluster =
+        Cluster::start_with(3, &tiny_log().stable_leader().long_write_deadline()).await;
+    let follower = cluster.followers().await[0];
+    let client = cluster.client(cluster.leader().await).clone();
+    cluster.node(follower).kill();
+    cluster.node(follower).crash_at(Some("rows-appended:2"));
+    cluster.node(follower).start();
+    cluster.wait_ready().await;
+    let mut configs = Vec::new();
+    while !cluster.node(follower).has_exited() {
+        assert!(configs.len() < 2000, "the follower did not reach the failpoint");
+        let name = format!("large-{}", configs.len());
+        let content = name.repeat(200);
+        let key = Key::new(name);
+        client.publish(&key, &content).await.acknowledged();
+        configs.push((key, content));
+    }
+    recover_from_crash(&mut cluster, follower).await;
+    cluster.wait_converged().await;
+    for (key, content) in configs {
+        assert_eq!(cluster.client(follower).read(&key).await, Some(content));
+    }
+}
 
 /// Entries that a deposed leader never replicated are truncated when it returns.
 #[tokio::test]

@@ -242,12 +242,15 @@ async fn earlier_release_does_not_take_revocation_for_crash() {
     auth.wait_applied().await;
     let _orders = start_orders(&auth, 2, "127.0.5.1", auth.token("dev")).await;
     let text = warning(&auth, &["user", "disable", "dev"]).await;
-    // Nodes count the affected clients from 0.6.0 on.
+    // From 0.6.0 on, nodes count the affected clients and know why their connections ended.
     let version = std::process::Command::new(old_binary()).arg("--version").output().unwrap();
-    let can_count = !version.stdout.starts_with(b"quorate 0.5.");
-    let expected = if can_count { "affects 1 connected client" } else { "cannot count" };
-    assert!(text.contains(expected), "{text}");
-    wait_for_output(&auth, &["client", "show", "orders"], "moved by Quorate").await;
+    let [count, reason] = if version.stdout.starts_with(b"quorate 0.5.") {
+        ["cannot count", "moved by Quorate"]
+    } else {
+        ["affects 1 connected client", "credential revoked"]
+    };
+    assert!(text.contains(count), "{text}");
+    wait_for_output(&auth, &["client", "show", "orders"], reason).await;
     assert_eq!(get(&auth, "clients?client=orders").await["clients"][0]["crashes"], 0);
 
     // The earlier CLI can read the responses of the new node.

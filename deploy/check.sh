@@ -60,8 +60,11 @@ trap clean_up EXIT
 install_packages() {
   [ -n "$may_install" ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return
   step 'installing docker.io and docker-compose'
-  { timeout 120 apt-get update && DEBIAN_FRONTEND=noninteractive timeout 300 \
-    apt-get install -y --no-install-recommends docker.io docker-compose; } >"$scratch/apt.log" 2>&1
+  # Another CI step may be using apt. An update then fails at once, but an installation can wait.
+  timeout 120 apt-get update >"$scratch/apt.log" 2>&1
+  DEBIAN_FRONTEND=noninteractive timeout 600 apt-get install -y --no-install-recommends \
+    -o DPkg::Lock::Timeout=300 docker.io docker-compose >>"$scratch/apt.log" 2>&1 ||
+    skip "cannot install Docker: $(grep '^E:' "$scratch/apt.log" | tail -n 1)"
 }
 
 engine_is_running() { timeout 10 docker info >/dev/null 2>&1; }

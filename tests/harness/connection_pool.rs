@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -13,13 +14,23 @@ use parking_lot::Mutex;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_util::task::TaskTracker;
 
+/// A node closes a connection that is idle for 90 s. The pool would miss that while a long
+/// computation blocks the test's runtime, so it stops using the connection earlier.
+const MAX_IDLE: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct IdleConnection {
+    sender: SendRequest<Full<Bytes>>,
+    since: Instant,
+}
+
 /// Idle connections to one address.
 #[derive(Debug)]
 pub(crate) struct ConnectionPool {
     address: SocketAddr,
     /// Source address. With `None`, the operating system chooses it.
     source_ip: Option<Ipv4Addr>,
-    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
+    idle: Mutex<Vec<IdleConnection>>,
     drivers: TaskTracker,
 }
 
@@ -64,7 +75,7 @@ impl ConnectionPool {
         };
         let (parts, body) = response.into_parts();
         let body = body.collect().await.map_err(|error| SendError::Lost(error.into()))?.to_bytes();
-        self.idle.lock().push(sender);
+        self.idle.lock().push(IdleConnection { sender, since: Instant::now() });
         Ok(Response::from_parts(parts, body))
     }
 
@@ -75,8 +86,8 @@ impl ConnectionPool {
 
     async fn take_idle(&self) -> Option<SendRequest<Full<Bytes>>> {
         loop {
-            let mut sender = self.idle.lock().pop()?;
-            if sender.ready().await.is_ok() {
+            let IdleConnection { mut sender, since } = self.idle.lock().pop()?;
+            if since.elapsed() < MAX_IDLE && sender.ready().await.is_ok() {
                 return Some(sender);
             }
         }

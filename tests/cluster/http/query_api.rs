@@ -151,7 +151,23 @@ async fn check_list(auth_cluster: &AuthCluster) {
     assert_eq!(column(&wildcard, "records", "dataId"), ["jdbc.yaml"]);
 }
 
+/// Waits until node `to` names the services that changed since a cursor of node `from`. For a cursor
+/// from around its own start, a node only asks the client to reload all services.
+async fn wait_until_services_are_named(auth_cluster: &AuthCluster, from: usize, to: usize) {
+    wait_until("a cursor that needs no reload", READY_TIMEOUT, async || {
+        let issued = auth_cluster.get_json("dev", from, "events").await;
+        let cursor = issued["next"].as_str().expect("a cursor");
+        let path = format!("events?after={cursor}&timeoutMs=1");
+        let response = auth_cluster.get_json("dev", to, &path).await;
+        let stale_lists = response["again"].as_array().expect("an array");
+        (!stale_lists.contains(&json!("services"))).then_some(())
+    })
+    .await;
+}
+
 async fn check_events(auth_cluster: &AuthCluster) {
+    wait_until_services_are_named(auth_cluster, 1, 2).await;
+    wait_until_services_are_named(auth_cluster, 2, 1).await;
     let first = auth_cluster.get_json("dev", 1, "events").await;
     let mut next = first["next"].as_str().expect("a cursor").to_owned();
     assert_eq!((column(&first, "configs", "dataId").len(), &first["again"]), (0, &json!([])));
@@ -162,15 +178,14 @@ async fn check_events(auth_cluster: &AuthCluster) {
     assert_eq!(auth_cluster.request_as("dev", "POST", &path).await.0, 200);
     // Alternate between nodes: a cursor from one node is valid on the others.
     let (mut configs, mut services_seen) = (Vec::new(), Vec::new());
-    let mut at = 0;
+    let mut at = 2;
     while configs.is_empty() || services_seen.is_empty() {
-        let response =
-            auth_cluster.get_json("dev", 1 + at % 2, &format!("events?after={next}")).await;
+        let response = auth_cluster.get_json("dev", at, &format!("events?after={next}")).await;
         let names = |rows, member| column(&response, rows, member).into_iter().map(str::to_owned);
         configs.extend(names("configs", "dataId"));
         services_seen.extend(names("services", "name"));
         next = response["next"].as_str().expect("a cursor").to_owned();
-        at += 1;
+        at = if at == 2 { 1 } else { 2 };
     }
     configs.dedup();
     services_seen.dedup();

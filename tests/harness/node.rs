@@ -23,10 +23,11 @@ const LOG_LINES_SHOWN: usize = 80;
 /// default of 64 MiB, starting nodes delay the fsyncs of all other tests.
 const SEGMENT_BYTES: u32 = 1 << 20;
 
-/// `quorate serve` flags other than the addresses and the data directory.
+/// The environment of `quorate serve`, and its flags other than the addresses and the data directory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Options {
     flags: Vec<String>,
+    environment: Vec<(String, String)>,
 }
 
 impl Options {
@@ -40,6 +41,13 @@ impl Options {
     #[must_use]
     pub(crate) fn switch(mut self, flag: &str) -> Self {
         self.flags.push(flag.to_owned());
+        self
+    }
+
+    /// Sets an environment variable.
+    #[must_use]
+    pub(crate) fn env(mut self, name: &str, value: &str) -> Self {
+        self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
@@ -120,6 +128,7 @@ pub(crate) struct Node {
     wrapper: Vec<String>,
     crash_at: Option<String>,
     flags: Vec<String>,
+    environment: Vec<(String, String)>,
     peer: SocketAddr,
     grpc: SocketAddr,
     client: Client,
@@ -163,6 +172,7 @@ impl Node {
             wrapper: Vec::new(),
             crash_at: None,
             flags,
+            environment: options.environment.clone(),
             peer,
             grpc,
             client,
@@ -268,6 +278,7 @@ impl Node {
             }
         };
         let child = clear_quorate_env(&mut command)
+            .envs(self.environment.iter().cloned())
             .envs(self.crash_at.as_ref().map(|point| ("QUORATE_CRASH_AT", point)))
             .arg("serve")
             .arg("--data-dir")

@@ -21,6 +21,8 @@ use crate::harness::{Client, GrpcClient, Node, Options, payload, wait_until};
 const MEMORY_CAP: u64 = 2 << 30;
 /// The 256 MiB of the work queue, and as much for requests and for pages that were just freed.
 const MAX_GROWTH: u64 = 512 << 20;
+/// The 256 MiB of the work queue, and 64 MiB for requests.
+const MAX_LIVE_GROWTH: u64 = 320 << 20;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 const CHECK: &str = "/quorate/v1/configs/check";
 const CONFIGS: &str = "/nacos/v1/cs/configs";
@@ -29,6 +31,7 @@ const CONFIGS: &str = "/nacos/v1/cs/configs";
 struct CappedNode {
     fixture: AuthCluster,
     initial_peak: u64,
+    max_growth: u64,
 }
 
 fn form(pairs: &[(&str, &str)]) -> String {
@@ -52,12 +55,16 @@ fn peak_bytes(node: &Node) -> u64 {
 
 impl CappedNode {
     async fn start() -> Self {
-        let fixture = AuthCluster::start_with(1, Options::default().long_write_deadline()).await;
+        Self::start_with(Options::default(), MAX_GROWTH).await
+    }
+
+    async fn start_with(options: Options, max_growth: u64) -> Self {
+        let fixture = AuthCluster::start_with(1, options.long_write_deadline()).await;
         let node = &fixture.cluster.nodes()[0];
         let pid = Pid::from_raw(node.id().try_into().expect("a process ID")).expect("not zero");
         let cap = Rlimit { current: Some(MEMORY_CAP), maximum: Some(MEMORY_CAP) };
         prlimit(Some(pid), Resource::Data, cap).expect("a child of this process");
-        let this = Self { initial_peak: peak_bytes(node), fixture };
+        let this = Self { initial_peak: peak_bytes(node), max_growth, fixture };
         let route = json!({"required": ["id"], "properties": {"uri": {"pattern": "^lb://[a-z]+"}}});
         let routes = json!({"properties": {"routes": {"items": route, "uniqueItems": true}}});
         let rules = json!({"wellFormed": ["xml", "properties"], "schemas": [
@@ -114,7 +121,7 @@ impl CappedNode {
             assert!(!body.contains("hunter2"), "{body:.500}");
         }
         let growth = peak_bytes(&self.fixture.cluster.nodes()[0]).saturating_sub(self.initial_peak);
-        assert!(growth < MAX_GROWTH, "{text}: the node grew by {} MiB", growth >> 20);
+        assert!(growth < self.max_growth, "{text}: the node grew by {} MiB", growth >> 20);
     }
 
     async fn expect(&self, path: &str, body: &str, status: u16, text: &str) {
@@ -285,10 +292,23 @@ async fn largest_realistic_documents_are_accepted() {
     }
 }
 
+/// The allocator keeps freed pages for a second, and a faster CPU finishes more jobs in that time.
+/// The peak therefore depends on the machine, and only the memory cap applies.
 #[tokio::test]
 #[ignore = "memory: fills the large slot eight times for each format"]
 async fn documents_just_within_limits_fit_in_memory() {
-    let node = CappedNode::start().await;
+    fill_large_slot(&CappedNode::start_with(Options::default(), MEMORY_CAP).await).await;
+}
+
+/// When the allocator returns freed pages at once, the peak is the memory that was in use.
+#[tokio::test]
+#[ignore = "memory: fills the large slot eight times for each format"]
+async fn documents_just_within_limits_fit_in_work_queue() {
+    let options = Options::default().env("_RJEM_MALLOC_CONF", "dirty_decay_ms:0");
+    fill_large_slot(&CappedNode::start_with(options, MAX_LIVE_GROWTH).await).await;
+}
+
+async fn fill_large_slot(node: &CappedNode) {
     node.expect(CHECK, &draft("toml", &dotted_toml(40_000)), 200, "192 MiB").await;
     for (kind, content) in [
         ("toml", dotted_toml(3500)),

@@ -293,11 +293,11 @@ async fn largest_realistic_documents_are_accepted() {
 }
 
 /// The allocator keeps freed pages for a second, and a faster CPU finishes more jobs in that time.
-/// The peak therefore depends on the machine, and only the memory cap applies.
+/// On a fast machine, the peak therefore comes close to [`MAX_GROWTH`], and can exceed it.
 #[tokio::test]
 #[ignore = "memory: fills the large slot eight times for each format"]
 async fn documents_just_within_limits_fit_in_memory() {
-    fill_large_slot(&CappedNode::start_with(Options::default(), MEMORY_CAP).await).await;
+    fill_large_slot(&CappedNode::start().await).await;
 }
 
 /// When the allocator returns freed pages at once, the peak is the memory that was in use.

@@ -46,6 +46,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::applications::held_version",
             "domain::applications::reach",
             "domain::applications::received_keys",
+            "domain::config::redelivery",
             "domain::config::replacement",
             "domain::cluster::resource_counts",
             "domain::safe_changes::rollout",

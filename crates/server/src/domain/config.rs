@@ -335,7 +335,7 @@ pub(crate) async fn stop_gray_or_bypass(
         return Ok(Reply { revision, version: 0, outcome: Outcome::Absent });
     };
     let command = Command::RemoveGray(RemoveGray { key: key.clone(), name, source: write_source });
-    let exceptions = PolicyOverride { emergency, ends_freeze: false };
+    let exceptions = PolicyOverride { emergency, ..PolicyOverride::default() };
     let result = propose_or_bypass(node, Subject::Config(key), command, exceptions, deadline).await;
     ignore_not_found(result, revision)
 }

@@ -218,6 +218,18 @@ pub struct HistoryRow {
     /// Present with the keys or key parameter, except for gray releases and content without keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub touched: Option<TouchedKeys>,
+    /// The rollout that made the change, if it is still retained and the caller may see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<HistoryRollout>,
+}
+
+/// The rollout that made a change.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct HistoryRollout {
+    pub id: u64,
+    /// The users who approved it.
+    pub approvers: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -399,7 +411,7 @@ pub struct SyntaxProblem {
 #[serde(default, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Done"))]
 pub struct ChangesResult {
-    /// The revision at which the changes were applied.
+    /// The revision at which the changes were applied, or the current one if nothing was written.
     // `None` only in the CLI's output, if there was nothing to change.
     #[cfg_attr(test, schemars(with = "u64"))]
     pub revision: Option<u64>,
@@ -416,6 +428,21 @@ pub struct ChangesResult {
     pub restart_addresses: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redelivery: Option<RedeliveryOffer>,
+    /// True if the request was only checked.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dry_run: bool,
+    /// ID of the rollout whose revert makes a rollback that the policy would have blocked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reverted_rollout: Option<u64>,
+    /// ID of the rollout that will make the changes, with requestApproval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<u64>,
+    /// Number of approvals that this rollout needs. Also present in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub required_approvals: Option<u32>,
+    /// Warnings about that rollout, or about the pending rollouts that a change of the policy affects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The response of `GET /quorate/v1/events`.

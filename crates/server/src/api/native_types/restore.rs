@@ -132,7 +132,10 @@ pub struct RestoreResult {
     /// ID of the rollout, with requestApproval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<u64>,
-    /// Warnings about the rollout. Omitted if there are none.
+    /// Number of approvals that the rollout needs. Also present in a dry run.
+    #[serde(rename = "requiredApprovals", skip_serializing_if = "Option::is_none")]
+    pub(crate) required_approvals: Option<u32>,
+    /// Warnings about the rollout, or about the pending rollouts that a change of the policy affects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

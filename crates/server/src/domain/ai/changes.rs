@@ -193,7 +193,8 @@ impl ConditionalChanges {
                 Transaction { expected, changes: items, kv: naming, ..Transaction::default() };
             Command::Transaction(Box::new(transaction))
         };
-        let exceptions = PolicyOverride { emergency: emergency.as_ref(), ends_freeze: false };
+        let exceptions =
+            PolicyOverride { emergency: emergency.as_ref(), ..PolicyOverride::default() };
         let result = propose_or_bypass(node, subject, command, exceptions, deadline).await;
         result.map(|_| None).map_err(|failure| AiError::from_write(write.name, failure))
     }

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::propose::WriteMode;
 use crate::domain::safe_changes::policy::emergency::Emergency;
 use crate::domain::safe_changes::policy::enforce::PolicyOverride;
 
@@ -39,18 +40,27 @@ pub(crate) struct ChangeOptions {
     pub(crate) emergency: Option<Emergency>,
     /// Whether a change to a policy may end a freeze.
     pub(crate) ends_freeze: bool,
+    /// Whether the change redelivers what a rollout's revert has restored. Like that revert, it skips
+    /// the policy and validation.
+    pub(crate) is_recovery: bool,
+    pub(crate) mode: WriteMode,
 }
 
-/// Applies several publishes and deletions atomically, under one revision.
+/// Applies several publishes and deletions atomically, under one revision. A dry run makes the
+/// same checks, and returns the current revision.
 ///
 /// # Errors
 /// [`OperationError`], which includes the position of the failing item, starting at 1.
 pub(crate) async fn change_with(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
-    ChangeOptions { expected, emergency, ends_freeze }: ChangeOptions,
+    ChangeOptions { expected, emergency, ends_freeze, is_recovery, mode }: ChangeOptions,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
+    if mode == WriteMode::DryRun {
+        // A proposal would be applied after every acknowledged write.
+        node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    }
     let mut items = items.into_key();
     let keeps_type = |item: &ChangeItem| match item {
         ChangeItem::Publish(publish) => publish.metadata.keeps_type,
@@ -64,7 +74,9 @@ pub(crate) async fn change_with(
             resolve_type(node, key, content_type, metadata);
         }
     }
-    check(node, &items).await?;
+    if !is_recovery {
+        check(node, &items).await?;
+    }
     let deadline = deadline + started.elapsed();
     let subject = Subject::Changes(items.len());
     let command = if expected.is_empty() {
@@ -73,27 +85,11 @@ pub(crate) async fn change_with(
         let transaction = Transaction { expected, changes: items, ..Transaction::default() };
         Command::Transaction(Box::new(transaction))
     };
-    let exceptions = PolicyOverride { emergency: emergency.as_ref(), ends_freeze };
-    propose_or_bypass(node, subject, command, exceptions, deadline).await
-}
-
-/// Runs every check of [`change_with`] on items that have their content types, and writes nothing.
-///
-/// # Errors
-/// As [`change_with`].
-pub(crate) async fn dry_run(
-    node: &Node,
-    items: Allowed<Write, Vec<ChangeItem>>,
-    ChangeOptions { expected, emergency, ends_freeze }: ChangeOptions,
-    deadline: Instant,
-) -> Result<(), OperationError> {
-    let (changes, started) = (items.into_key(), Instant::now());
-    check(node, &changes).await?;
-    let subject = Subject::Changes(changes.len());
-    let command =
-        Command::Transaction(Box::new(Transaction { expected, changes, ..Transaction::default() }));
-    let exceptions = PolicyOverride { emergency: emergency.as_ref(), ends_freeze };
-    rehearse(node, subject, &command, exceptions, deadline + started.elapsed()).await
+    let exceptions = PolicyOverride { emergency: emergency.as_ref(), ends_freeze, is_recovery };
+    match mode {
+        WriteMode::Commit => propose_or_bypass(node, subject, command, exceptions, deadline).await,
+        WriteMode::DryRun => rehearse(node, subject, command, exceptions, deadline).await,
+    }
 }
 
 /// Checks validation rules and capacity before an atomic change is proposed.
@@ -120,7 +116,8 @@ pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Opera
     capacity::check(node, &capacity::parts(items)).await
 }
 
-/// Applies the changes and, if `wait` is set, waits for the listeners of their keys.
+/// Applies the changes and, if `wait` is set, waits for the listeners of their keys. A dry run does
+/// not wait.
 ///
 /// # Errors
 /// As [`change_with`].
@@ -131,6 +128,7 @@ pub(crate) async fn change_and_wait(
     wait: Option<Wait>,
     deadline: Instant,
 ) -> Result<(Reply, Option<DeliveryReport>), OperationError> {
+    let wait = wait.filter(|_| options.mode == WriteMode::Commit);
     let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
         return Ok((change_with(node, items, options, deadline).await?, None));
     };

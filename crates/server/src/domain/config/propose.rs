@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
-    check_level, check_quota, is_conflict, propose_in_turn, reply_to_result,
+    WriteMode, check_level, is_conflict, predict_reply, propose_in_turn, reply_to_result,
 };
 use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::domain::safe_changes::policy::enforce::{
@@ -44,7 +44,8 @@ pub(crate) async fn propose_config_write(
         }
     }
     // Boxed, so that this path does not enlarge the future of every plain write.
-    Box::pin(propose_transaction(node, subject, &command, PolicyOverride::default(), deadline))
+    let exceptions = PolicyOverride::default();
+    Box::pin(write_transaction(node, subject, &command, exceptions, WriteMode::Commit, deadline))
         .await
 }
 
@@ -60,10 +61,31 @@ pub(crate) async fn propose_or_bypass(
     exceptions: PolicyOverride<'_>,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
-    if exceptions.emergency.is_none() && !exceptions.ends_freeze {
+    if exceptions.is_empty() {
         return propose_config_write(node, subject, command, deadline).await;
     }
-    Box::pin(propose_transaction(node, subject, &command, exceptions, deadline)).await
+    Box::pin(write_transaction(node, subject, &command, exceptions, WriteMode::Commit, deadline))
+        .await
+}
+
+/// Returns the result of [`propose_or_bypass`] without proposing the command. A rollout's lock is
+/// reported only if neither a policy nor a limit blocks the write.
+///
+/// # Errors
+/// As [`propose_config_write`].
+pub(crate) async fn rehearse(
+    node: &Node,
+    subject: Subject,
+    command: Command,
+    exceptions: PolicyOverride<'_>,
+    deadline: Instant,
+) -> Result<Reply, OperationError> {
+    if exceptions.is_empty() && !node.store().with_state(|state| involves_policy(state, &command)) {
+        check_level(node, &command, deadline).await?;
+        return reply_to_result(predict_reply(node, &subject, &command)?, subject);
+    }
+    Box::pin(write_transaction(node, subject, &command, exceptions, WriteMode::DryRun, deadline))
+        .await
 }
 
 fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
@@ -80,11 +102,12 @@ fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
     }
 }
 
-async fn propose_transaction(
+async fn write_transaction(
     node: &Node,
     subject: Subject,
     command: &Command,
     exceptions: PolicyOverride<'_>,
+    mode: WriteMode,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
@@ -101,9 +124,14 @@ async fn propose_transaction(
         }
         let transaction = Command::Transaction(Box::new(transaction));
         check_level(node, &transaction, deadline).await?;
-        let encoded = encode_command(&transaction);
-        drop(transaction);
-        let reply = propose_in_turn(node, &subject, encoded, deadline).await?;
+        let reply = match mode {
+            WriteMode::DryRun => predict_reply(node, &subject, &transaction)?,
+            WriteMode::Commit => {
+                let encoded = encode_command(&transaction);
+                drop(transaction);
+                propose_in_turn(node, &subject, encoded, deadline).await?
+            }
+        };
         match reply_to_result(reply, subject.clone()) {
             Err(OperationError::PolicyChanged) => attempts += 1,
             // Another write has advanced the audit log. Only one of several concurrent emergencies
@@ -175,24 +203,4 @@ pub(super) fn with_current_policies(state: &State, command: Command) -> Command 
     };
     let policies = parts(&command).map(expected).collect();
     Command::Transaction(Box::new(Transaction { policies, ..to_transaction(&command) }))
-}
-
-/// Returns the error that [`propose_or_bypass`] would return for a transaction, without proposing it.
-/// A rollout's lock is reported only if nothing else blocks the write.
-///
-/// # Errors
-/// As [`propose_config_write`].
-pub(crate) async fn rehearse(
-    node: &Node,
-    subject: Subject,
-    command: &Command,
-    exceptions: PolicyOverride<'_>,
-    deadline: Instant,
-) -> Result<(), OperationError> {
-    let policies = decide_current(node, || parts(command), exceptions, deadline).await?.policies;
-    let command =
-        Command::Transaction(Box::new(Transaction { policies, ..to_transaction(command) }));
-    check_level(node, &command, deadline).await?;
-    check_quota(node, subject.clone(), &command)?;
-    reply_to_result(node.store().snapshot().dry_run(&command).0.reply, subject).map(drop)
 }

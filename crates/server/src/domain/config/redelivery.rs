@@ -24,6 +24,7 @@ use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::events::ring;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::policy::violation::DirectWrite;
+use crate::domain::safe_changes::rollout::origin;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Maximum number of configs in a redelivery, as in a staged rollout.
@@ -60,6 +61,11 @@ pub(crate) async fn advice(
     (addresses, offer)
 }
 
+/// Returns whether the redelivery of a revision belongs to a rollout's revert, and so needs no approval.
+pub(crate) fn is_recovery(node: &Node, revision: Revision) -> bool {
+    origin::is_recent_revert(&node.store().snapshot(), revision, node.date().0)
+}
+
 pub(crate) async fn offer(
     node: &Node,
     caller: &Caller,
@@ -67,10 +73,11 @@ pub(crate) async fn offer(
 ) -> Option<RedeliveryOffer> {
     let items = plan(node, caller, revision, &WriteSource::default()).await.ok()?;
     let keys = || items.iter().map(ChangeItem::key);
-    let needs_emergency = keys().any(|key| {
+    let is_blocked = |key: &GroupKey| {
         let policy = NamespacePolicy::current(node, key.namespace());
-        policy.check_direct_write(key, DirectWrite::Update, node.date().0).is_err()
-    });
+        policy.check_direct_write(key, DirectWrite::Config, node.date().0).is_err()
+    };
+    let needs_emergency = keys().any(is_blocked) && !is_recovery(node, revision);
     let is_permitted = !needs_emergency || keys().all(|key| caller.can(key, Action::Administer));
     (is_permitted && !items.is_empty())
         .then_some(RedeliveryOffer { revision: revision.0, needs_emergency })

@@ -12,7 +12,7 @@ use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::error::ProposeError;
-use quorate_raft::node::Node;
+use quorate_raft::node::{MAX_COMMAND_BYTES, Node};
 use tokio::time::Instant;
 
 use super::error::{OperationError, Subject};
@@ -31,6 +31,21 @@ const SLOT_BYTES: usize = 4 << 10;
 /// them. The slots are half of the proposals that Raft allows a node.
 pub(crate) static WRITE_QUEUE: LazyLock<FairQueue> =
     LazyLock::new(|| FairQueue::new("pending writes", QueueSize { slots: 2048, places: 2048 }));
+
+/// Whether a write is proposed, or stops after its checks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum WriteMode {
+    #[default]
+    Commit,
+    DryRun,
+}
+
+impl WriteMode {
+    /// Returns the mode for a request's `dryRun` field.
+    pub(crate) const fn from_dry_run(is_dry_run: bool) -> Self {
+        if is_dry_run { Self::DryRun } else { Self::Commit }
+    }
+}
 
 /// Atomically commits the writes that `decide` derives from the state, and returns its result with
 /// the revision. If there are no writes, nothing is proposed.
@@ -124,6 +139,26 @@ pub(crate) async fn propose_in_turn(
     let turn = WRITE_QUEUE.enter(tenant, QueueSize { slots, places: 1 }, deadline).await;
     let _turn = turn.ok_or_else(|| failed(ProposeError::Overloaded { limit: MAX_REPLIES }))?;
     node.propose_encoded(command, deadline).await.map_err(failed)
+}
+
+/// Returns the reply that a proposal of the command would get, by applying it to a copy of this
+/// node's state. The reply has the current revision.
+///
+/// # Errors
+/// [`OperationError::Propose`] if Raft would not accept the command.
+pub(crate) fn predict_reply(
+    node: &Node,
+    subject: &Subject,
+    command: &Command,
+) -> Result<Reply, OperationError> {
+    let bytes = encode_command(command).len();
+    if bytes > MAX_COMMAND_BYTES {
+        let cause = ProposeError::TooLarge { bytes, limit: MAX_COMMAND_BYTES };
+        return Err(OperationError::Propose { subject: subject.clone(), cause });
+    }
+    check_quota(node, subject.clone(), command)?;
+    let state = node.store().snapshot();
+    Ok(Reply { revision: state.header().revision, ..state.dry_run(command).0.reply })
 }
 
 /// Checks a command against the data quota without proposing it.

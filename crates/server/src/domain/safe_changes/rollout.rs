@@ -10,6 +10,8 @@
 //! - [`create`], [`actions`], [`query`], [`error`]: the operations for users.
 //! - [`admission`], [`open`], [`warnings`]: the limits, duplicates and warnings of a new rollout.
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
+//! - [`origin`]: the rollout that made a change in the history.
+//! - [`undo`]: the rollout whose revert can stand in for a rollback.
 //! - [`recovery`]: the clients after a rollback.
 //! - [`status`]: gate results, metrics and the alarm.
 
@@ -26,6 +28,7 @@ pub(crate) mod error;
 mod fleet;
 pub(crate) mod gates;
 pub(crate) mod open;
+pub(crate) mod origin;
 pub mod progress;
 pub mod query;
 pub mod record;
@@ -36,6 +39,7 @@ pub(crate) mod status;
 pub(crate) mod storage;
 #[cfg(test)]
 mod tests;
+pub(crate) mod undo;
 mod unstaged;
 mod update;
 mod warnings;

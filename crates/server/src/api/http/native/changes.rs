@@ -2,18 +2,18 @@
 //!
 //! - [`part`]: one publish or removal of a request.
 //! - [`rollback`], [`restore`]: changes that bring back earlier versions.
+//! - [`write`]: the last step of all three routes.
 
 pub(super) mod part;
 pub(crate) mod restore;
 pub(crate) mod rollback;
+mod write;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::StatusCode;
 use quorate_core::command::{ChangeItem, WriteSource};
-use quorate_core::key::GroupKey;
-use quorate_core::time::Revision;
 use serde::Deserialize;
 
 use self::part::{ChangeFieldError, ChangePart, read_part};
@@ -28,14 +28,14 @@ use crate::api::http::request::body;
 use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::config::ChangesResult;
-use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::bounded_json::parse_measured;
-use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
-use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
-use crate::domain::config::masking::write_check::authorize_comparisons;
-use crate::domain::config::{check_author, read_note, write_report};
+use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
+use crate::domain::config::listeners::{ListenerPercent, Wait};
+use crate::domain::config::masking::write_check::{authorize_comparison, authorize_comparisons};
+use crate::domain::config::{check_author, read_note};
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::propose::WriteMode;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -65,6 +65,10 @@ struct ChangesRequest {
     /// Allow a change to the policy to end a freeze early.
     #[serde(default)]
     end_freeze: bool,
+    /// Make every check and write nothing. The response has the current revision, or the error of a
+    /// real request. Requires read permission wherever expectedMd5 does.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 /// A validation error found before the change is proposed.
@@ -75,7 +79,7 @@ struct InvalidChange {
     text: String,
 }
 
-/// Rejects a malformed query string or a dry run, before the body is read.
+/// Rejects a malformed query string or one that asks for a dry run, before the body is read.
 pub(crate) fn check_query(request: &NativeRequest) -> NativeResult<()> {
     WriteQuery::parse(&request.parts).map_err(bad_request)?;
     Ok(())
@@ -107,39 +111,22 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
     let read = body::parse_write(bytes, move || {
         Ok(parse_changes(&buffered.bytes, &query, &write_source, ip))
     });
-    let ParsedChanges { items, wait, emergency: reason, ends_freeze } =
+    let ParsedChanges { items, wait, emergency: reason, ends_freeze, mode } =
         read.await?.map_err(|InvalidChange { part, text }| {
             change_error(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
         })?;
-    let written = items.iter().map(|item| item.key().clone()).collect();
     let items = caller.authorize_all(items)?;
-    authorize_comparisons(&app.node, caller, &items)?;
+    match mode {
+        WriteMode::Commit => authorize_comparisons(&app.node, caller, &items)?,
+        WriteMode::DryRun => {
+            items.iter().try_for_each(|it| authorize_comparison(&app.node, caller, it.key()))?;
+        }
+    }
     let keys = items.iter().map(ChangeItem::key);
     let emergency = emergency::authorize(caller, &request.actor(), reason.as_deref(), keys)?;
-    let options = ChangeOptions { emergency, ends_freeze, ..ChangeOptions::default() };
-    let changed =
-        atomic_changes::change_and_wait(&app.node, items, options, wait, app.deadline()).await;
-    let (reply, delivery) = changed.map_err(|it| change_failed(&it))?;
-    let result = done(app, caller, reply.revision, written, delivery).await;
-    Ok(ok(&result))
-}
-
-async fn done(
-    app: &App,
-    caller: &Caller,
-    revision: Revision,
-    written: Vec<GroupKey>,
-    listeners: Option<DeliveryReport>,
-) -> ChangesResult {
-    let changes = written.len();
-    let omissions = write_report::after_write(&app.node, caller, written).await;
-    ChangesResult {
-        revision: Some(revision.0),
-        changes,
-        listeners,
-        omissions,
-        ..Default::default()
-    }
+    let options = ChangeOptions { emergency, ends_freeze, mode, ..ChangeOptions::default() };
+    let result = write::directly(&request, items, options, wait).await;
+    Ok(ok(&result.map_err(|failure| change_failed(&failure))?))
 }
 
 fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, ChangeFieldError> {
@@ -160,6 +147,7 @@ struct ParsedChanges {
     /// The reason for bypassing the policies.
     emergency: Option<String>,
     ends_freeze: bool,
+    mode: WriteMode,
 }
 
 fn parse_changes(
@@ -194,7 +182,13 @@ fn parse_changes(
         }
         items.push(item);
     }
-    Ok(ParsedChanges { items, wait, emergency: request.emergency, ends_freeze: request.end_freeze })
+    Ok(ParsedChanges {
+        items,
+        wait,
+        emergency: request.emergency,
+        ends_freeze: request.end_freeze,
+        mode: WriteMode::from_dry_run(request.dry_run),
+    })
 }
 
 #[cfg(test)]
@@ -212,7 +206,8 @@ pub(crate) mod docs {
         .body::<ChangesRequest>()
         .response(
             200,
-            "The change is stored on disk by a majority of voters and applied on this node",
+            "The change is stored on disk by a majority of voters and applied on this node, or \
+             a dry run has passed",
         )
         .response(409, "A precondition failed, or a policy or a running rollout blocks the change")
         .response(413, "The changes exceed the size of one transaction")

@@ -27,6 +27,7 @@ use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
+use crate::domain::operation::propose::WriteMode;
 use crate::domain::safe_changes::rollout::actions::{ActionContext, RolloutAction, take_action};
 use crate::domain::safe_changes::rollout::create::{self, Created};
 use crate::domain::safe_changes::rollout::error::RolloutError;
@@ -47,6 +48,15 @@ pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
                 .with_code(ApiErrorCode::InvalidRequest)
                 .with_detail("field", field)
         }
+        RolloutError::StrategyRequired(name) => {
+            NativeError { error: &error.to_string(), change: None, field: Some("strategy") }
+                .to_response(StatusCode::BAD_REQUEST)
+                .with_code(ApiErrorCode::InvalidRequest)
+                .with_detail("field", "strategy")
+                .with_detail("strategy", name)
+        }
+        RolloutError::Overlap { id, .. } => respond(StatusCode::CONFLICT, ApiErrorCode::Conflict)
+            .with_detail("rollout", &id.to_string()),
         RolloutError::State { .. } => respond(StatusCode::CONFLICT, ApiErrorCode::RolloutState),
         RolloutError::Conflict(_) => respond(StatusCode::CONFLICT, ApiErrorCode::Conflict),
         RolloutError::Limit(_) => {
@@ -176,7 +186,7 @@ async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult<Jso
     let id = parse_id(&request.parts)?;
     let ip = request.author_address();
     let action = request::action(id, action, request.body(), request.caller(), ip)?;
-    take_action(&app.node, &app.rollouts, &action, app.deadline()).await?;
+    take_action(&app.node, &app.rollouts, &action, WriteMode::Commit, app.deadline()).await?;
     let response = written(request, StatusCode::OK, id, Vec::new()).await?;
     Ok(response.audited(AuditSubject::from_body(&request.client, request.body())))
 }
@@ -220,13 +230,14 @@ pub(crate) async fn open_changes(request: NativeRequest) -> NativeResult<Json<Op
     }
     let scan = request.scan(move |app, _| {
         ActionContext::with_current(&app.node, &caller, |context| {
-            let row = |OpenChange { key, operation, rollout, state }: OpenChange| OpenChangeRow {
-                name: (&key).into(),
-                operation,
-                rollout,
-                state,
+            let row = |change: OpenChange| OpenChangeRow {
+                name: (&change.key).into(),
+                operation: change.operation,
+                rollout: change.rollout,
+                state: change.state,
+                may_abort: Some(change.may_abort),
             };
-            let found = open::changes(context.state, context.caller, namespace.as_ref());
+            let found = open::changes(context, namespace.as_ref());
             queried(app, context, &OpenChangeList { changes: found.into_iter().map(row).collect() })
         })
     });

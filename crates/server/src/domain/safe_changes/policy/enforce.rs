@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::command::{Cause, ChangeItem, Command, ExpectedPolicy, GrayChange};
+use quorate_core::command::{ChangeItem, Command, ExpectedPolicy, GrayChange};
 use quorate_core::key::GroupKey;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
@@ -26,6 +26,14 @@ pub(crate) struct PolicyOverride<'a> {
     pub(crate) emergency: Option<&'a Emergency>,
     /// Whether a change to a policy may end a freeze. An emergency does not imply this.
     pub(crate) ends_freeze: bool,
+    /// Whether the write redelivers what a rollout's revert has restored. No policy blocks either.
+    pub(crate) is_recovery: bool,
+}
+
+impl PolicyOverride<'_> {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.emergency.is_none() && !self.ends_freeze && !self.is_recovery
+    }
 }
 
 /// The result of checking a write that the policies allow.
@@ -46,8 +54,8 @@ pub(crate) struct WrittenPart<'a> {
 #[derive(Clone, Copy)]
 enum PartKind<'a> {
     /// A publish of this formal content.
-    Publish(&'a [u8], Cause),
-    Remove(Cause),
+    Publish(&'a [u8]),
+    Remove,
     GrayPublish,
     GrayRemove,
 }
@@ -55,8 +63,8 @@ enum PartKind<'a> {
 impl<'a> From<&'a ChangeItem> for WrittenPart<'a> {
     fn from(item: &'a ChangeItem) -> Self {
         let kind = match item {
-            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content, publish.cause),
-            ChangeItem::Remove(remove) => PartKind::Remove(remove.cause),
+            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content),
+            ChangeItem::Remove(_) => PartKind::Remove,
         };
         Self { key: item.key(), kind }
     }
@@ -76,8 +84,8 @@ impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
 pub(crate) fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
     let (mut single, mut changes, mut grays) = (None, &[][..], &[][..]);
     match command {
-        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content, it.cause))),
-        Command::Remove(it) => single = Some((&it.key, PartKind::Remove(it.cause))),
+        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content))),
+        Command::Remove(it) => single = Some((&it.key, PartKind::Remove)),
         Command::PublishGray(it) => single = Some((&it.key, PartKind::GrayPublish)),
         Command::RemoveGray(it) => single = Some((&it.key, PartKind::GrayRemove)),
         Command::Changes(items) => changes = items,
@@ -101,8 +109,7 @@ impl WrittenPart<'_> {
     /// Returns whether the part publishes a policy. That requires a transaction, so that a cluster
     /// in which some member would not enforce the policy rejects it.
     fn publishes_policy(self) -> bool {
-        matches!(self.kind, PartKind::Publish(..) | PartKind::GrayPublish)
-            && is_policy_key(self.key)
+        matches!(self.kind, PartKind::Publish(_) | PartKind::GrayPublish) && is_policy_key(self.key)
     }
 
     /// Returns whether the part ends a freeze, and rejects it unless that `is_intended`.
@@ -114,49 +121,36 @@ impl WrittenPart<'_> {
     ) -> Result<bool, PolicyViolation> {
         let next = match self.kind {
             _ if !is_policy_key(self.key) => return Ok(false),
-            PartKind::Publish(content, _) => Some(content),
-            PartKind::Remove(_) => None,
+            PartKind::Publish(content) => Some(content),
+            PartKind::Remove => None,
             PartKind::GrayPublish | PartKind::GrayRemove => return Ok(false),
         };
         let state = node.store().snapshot();
         freeze_end::check(&state, self.key.namespace(), next, now_ms, is_intended)
     }
 
-    fn classify(self, node: &Node) -> DirectWrite {
-        let exists = || node.store().with_state(|state| state.config(self.key).is_some());
+    const fn classify(self) -> DirectWrite {
         match self.kind {
-            PartKind::Publish(_, Cause::Restore) | PartKind::Remove(Cause::Restore) => {
-                DirectWrite::Restore
-            }
-            PartKind::Publish(..) if exists() => DirectWrite::Update,
-            PartKind::Publish(..) => DirectWrite::Create,
-            PartKind::Remove(_) => DirectWrite::Remove,
+            PartKind::Publish(_) | PartKind::Remove => DirectWrite::Config,
             PartKind::GrayPublish => DirectWrite::StartGray,
             PartKind::GrayRemove => DirectWrite::StopGray,
         }
     }
 
-    fn check(
-        self,
-        node: &Node,
-        policy: &NamespacePolicy,
-        now_ms: u64,
-    ) -> Result<(), PolicyViolation> {
+    fn check(self, policy: &NamespacePolicy, now_ms: u64) -> Result<(), PolicyViolation> {
         match self.kind {
             PartKind::GrayPublish if is_policy_key(self.key) => {
                 Err(PolicyViolation::GrayPolicy { namespace: self.key.namespace().to_owned() })
             }
-            PartKind::Publish(content, _)
+            PartKind::Publish(content)
                 if is_policy_key(self.key) && policy.approvals_to_publish(content, now_ms) == 0 =>
             {
                 Ok(())
             }
-            PartKind::Publish(..)
-            | PartKind::Remove(_)
+            PartKind::Publish(_)
+            | PartKind::Remove
             | PartKind::GrayPublish
-            | PartKind::GrayRemove => {
-                policy.check_direct_write(self.key, self.classify(node), now_ms)
-            }
+            | PartKind::GrayRemove => policy.check_direct_write(self.key, self.classify(), now_ms),
         }
     }
 }
@@ -191,11 +185,11 @@ pub(crate) fn check_policy_level(
 fn decide<'a>(
     node: &Node,
     parts: impl Iterator<Item = WrittenPart<'a>>,
-    PolicyOverride { emergency, ends_freeze }: PolicyOverride<'_>,
+    PolicyOverride { emergency, ends_freeze, is_recovery }: PolicyOverride<'_>,
 ) -> Result<PolicyDecision, OperationError> {
     let (mut policies, mut unfrozen, now_ms) = (BTreeMap::new(), None, node.date().0);
     for (position, part) in (1..).zip(parts) {
-        if let PartKind::Publish(content, _) = part.kind {
+        if let PartKind::Publish(content) = part.kind {
             check_policy_level(node, part.key, content)?;
         }
         let namespace = part.key.namespace();
@@ -203,8 +197,8 @@ fn decide<'a>(
             policies.entry(namespace).or_insert_with(|| NamespacePolicy::current(node, namespace));
         let blocked =
             |violation| OperationError::Policy { part: position, violation: Box::new(violation) };
-        if !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
-            part.check(node, policy, now_ms).map_err(blocked)?;
+        if !is_recovery && !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
+            part.check(policy, now_ms).map_err(blocked)?;
         }
         if part.check_freeze_end(node, now_ms, ends_freeze).map_err(blocked)? {
             unfrozen = Some(namespace.to_owned());

@@ -239,13 +239,7 @@ impl NamespacePolicy {
         if is_freezable && let Some(freeze) = self.active_freeze(now_ms) {
             Err(PolicyViolation::Frozen { key: key.clone(), freeze })
         } else if approvals > 0 {
-            let needs_steps = strategy.is_some();
-            Err(PolicyViolation::ApprovalRequired {
-                key: key.clone(),
-                approvals,
-                needs_steps,
-                write,
-            })
+            Err(PolicyViolation::ApprovalRequired { key: key.clone(), approvals, write })
         } else if let Some(strategy) = strategy {
             Err(PolicyViolation::RolloutRequired {
                 key: key.clone(),
@@ -311,11 +305,11 @@ mod tests {
     #[test]
     fn invalid_stored_policy_blocks_everything_but_its_repair() {
         let policy = policy("rules: []");
-        let blocked = policy.check_direct_write(&key("G/a"), DirectWrite::Update, 0);
+        let blocked = policy.check_direct_write(&key("G/a"), DirectWrite::Config, 0);
         assert!(matches!(blocked, Err(PolicyViolation::InvalidStoredPolicy { .. })), "{blocked:?}");
         assert!(policy.freeze(&[key("G/a")], 0).is_err());
         assert_eq!(
-            policy.check_direct_write(&key("QUORATE/policy.json"), DirectWrite::Update, 0),
+            policy.check_direct_write(&key("QUORATE/policy.json"), DirectWrite::Config, 0),
             Ok(())
         );
     }

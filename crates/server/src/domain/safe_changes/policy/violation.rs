@@ -23,14 +23,14 @@ pub enum PolicyViolation {
         "changes to config {} need {approvals} approval{} under the namespace's policy; {}",
         ConfigPath(key),
         if *approvals == 1 { "" } else { "s" },
-        write.next_step(*needs_steps)
+        write.next_step()
     )]
-    ApprovalRequired { key: GroupKey, approvals: u32, needs_steps: bool, write: DirectWrite },
+    ApprovalRequired { key: GroupKey, approvals: u32, write: DirectWrite },
     #[error(
         "changes to config {} need a rollout under the namespace's policy, with the strategy \
          {strategy:?} for updates; {}",
         ConfigPath(key),
-        write.next_step(true)
+        write.next_step()
     )]
     RolloutRequired { key: GroupKey, strategy: String, write: DirectWrite },
     #[error(
@@ -70,31 +70,21 @@ pub enum PolicyViolation {
 /// The kind of write that a policy checks. It determines the next step in the error message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DirectWrite {
-    Create,
-    Update,
-    Remove,
-    /// Any write of a point-in-time restore.
-    Restore,
+    /// A publish or a deletion.
+    Config,
     StartGray,
     StopGray,
 }
 
 impl DirectWrite {
-    /// `needs_steps` is whether the policy requires a strategy, which applies only to updates.
-    const fn next_step(self, needs_steps: bool) -> &'static str {
+    const fn next_step(self) -> &'static str {
         match self {
-            Self::Update if needs_steps => {
-                "request the change in the console or with `quorate config publish --rollout`"
+            Self::Config => {
+                "request the change in the console, or with the CLI's flag --request-approval"
             }
-            Self::Create | Self::Update => {
-                "request the change in the console or with `quorate config publish --rollout none`"
-            }
-            Self::Remove => {
-                "request the deletion in the console or with `quorate config delete --rollout none`"
-            }
-            Self::Restore => "request the restore with `quorate config restore --request-approval`",
             Self::StartGray => {
-                "use a staged rollout instead of a gray release: `quorate config publish --rollout`"
+                "instead of a gray release, publish with the CLI's flag --rollout for steps, or \
+                 with --request-approval"
             }
             Self::StopGray => {
                 "have an administrator stop the gray release with `quorate config gray stop \

@@ -4,6 +4,7 @@ use quorate_core::command::{ChangeItem, Command, ExpectedRevision, Remove, Write
 use quorate_core::key::GroupKey;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
+use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -24,7 +25,8 @@ use crate::domain::config::atomic_changes::{self, RollbackTarget};
 use crate::domain::config::redelivery::listening_addresses;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
-    DELIVERY_LEVEL, check_level, compare_and_set, require_level,
+    DELIVERY_LEVEL, WriteMode, check_level, compare_and_set, predict_reply, reply_to_result,
+    require_level,
 };
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
@@ -102,14 +104,19 @@ impl ActionContext<'_> {
 
     /// Returns the actions that the caller may take on a rollout now.
     pub(crate) fn available(self, stored: &StoredRollout) -> Vec<RolloutAction> {
-        let (keys, source) = (stored.rollout.keys(), WriteSource::default());
+        let source = WriteSource::default();
         let is_available = |action: &RolloutAction| {
-            let permission = self.permission(*action, &stored.rollout);
-            (stored.rollout.is_granted_by_name(self.caller, permission)
-                || keys.iter().all(|key| self.caller.can(key, permission)))
+            self.is_permitted(*action, &stored.rollout)
                 && matches!(self.plan(*action, stored, &source, &[]), Ok(Some(_)))
         };
         RolloutAction::ALL.into_iter().filter(is_available).collect()
+    }
+
+    /// Returns whether the caller has the permission that an action needs.
+    pub(super) fn is_permitted(self, action: RolloutAction, rollout: &Rollout) -> bool {
+        let permission = self.permission(action, rollout);
+        rollout.is_granted_by_name(self.caller, permission)
+            || rollout.keys().iter().all(|key| self.caller.can(key, permission))
     }
 
     /// Returns whether a pending rollout waits only for its external gates.
@@ -301,7 +308,7 @@ pub(crate) struct ActionRequest<'a> {
     pub(crate) skips_steps: bool,
 }
 
-/// Authorizes and takes an action.
+/// Authorizes and takes an action. Returns the revision that has its result.
 ///
 /// # Errors
 /// [`RolloutError`]. Nothing changes, unless the error reports an unknown outcome.
@@ -309,8 +316,9 @@ pub(crate) async fn take_action(
     node: &Node,
     status: &RolloutStatus,
     request: &ActionRequest<'_>,
+    mode: WriteMode,
     deadline: Instant,
-) -> Result<(), RolloutError> {
+) -> Result<Revision, RolloutError> {
     let &ActionRequest { id, action, caller, ref source, skips_steps } = request;
     check_level(node, &Command::Transaction(Box::default()), deadline).await?;
     if skips_steps {
@@ -330,8 +338,9 @@ pub(crate) async fn take_action(
         | RolloutAction::Abort
         | RolloutAction::Promote => Vec::new(),
     };
-    let (is_undo, started) =
-        (matches!(action, RolloutAction::Abort | RolloutAction::Revert), Instant::now());
+    let is_undo =
+        matches!(action, RolloutAction::Abort | RolloutAction::Revert) && mode == WriteMode::Commit;
+    let started = Instant::now();
     let reached = if is_undo { reached_clients(node, status, id).await } else { Vec::new() };
     // A silent node must not use up the time for the write.
     let deadline = deadline + started.elapsed();
@@ -361,18 +370,24 @@ pub(crate) async fn take_action(
             transaction.expected = after.keys().into_iter().map(current).collect();
             transaction.changes.clone_from(&inverse);
         }
-        Ok((Some(Command::Transaction(Box::new(transaction))), Some((stored.rollout, after))))
+        let command = Command::Transaction(Box::new(transaction));
+        if mode == WriteMode::DryRun {
+            let subject = Subject::Rollout(id);
+            reply_to_result(predict_reply(node, &subject, &command)?, subject)?;
+            return Ok((None, None));
+        }
+        Ok((Some(command), Some((stored.rollout, after))))
     };
-    let (update, _) = compare_and_set(node, Subject::Rollout(id), deadline, decide).await?;
+    let (update, revision) = compare_and_set(node, Subject::Rollout(id), deadline, decide).await?;
     if let Some((before, after)) = update {
         status.record_update(&before, &after);
     }
-    Ok(())
+    Ok(revision)
 }
 
 /// Returns the changes that undo a completed rollout, from the history. They skip the policy and
 /// validation, because nothing may block a recovery.
-async fn inverse_changes(
+pub(super) async fn inverse_changes(
     node: &Node,
     request: &ActionRequest<'_>,
     deadline: Instant,

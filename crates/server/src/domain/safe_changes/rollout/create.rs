@@ -141,7 +141,11 @@ pub(crate) async fn create(
             }
         }
         set_schedule(&mut rollout, &request)?;
-        check_preconditions(state, &rollout.namespace, &request.expected, &items)?;
+        // A lock is reported last, so that a dry run shows whether an abort would be enough.
+        let lock = match check_preconditions(state, &rollout.namespace, &request.expected, &items) {
+            Err(locked @ OperationError::InRollout { .. }) => Some(locked),
+            result => result.map(|()| None)?,
+        };
         apply_policy(state, &mut rollout, &request)?;
         check_delivery_level(node, &rollout)?;
         check_freeze(state, &rollout)?;
@@ -149,6 +153,7 @@ pub(crate) async fn create(
         admission::check(node, state, &rollout.namespace, &items, contents.len())?;
         // The steps of a rollout are exempt from the data quota, so check its result now.
         check_quota(node, Subject::Changes(items.len()), &Command::Changes(items.clone()))?;
+        lock.map_or(Ok(()), Err)?;
         let command = (!request.is_dry_run).then(|| store(state, &mut rollout, contents.clone()));
         Ok((command, (rollout, !request.is_dry_run)))
     };
@@ -308,10 +313,7 @@ fn apply_policy(
     let name = match (&request.strategy, required) {
         (StrategyChoice::Unspecified | StrategyChoice::Default, Some(required)) => required,
         (StrategyChoice::Named(name), Some(required)) if *name == required => required,
-        (_, Some(required)) => {
-            let reason = format!("the namespace's policy requires the strategy {required:?}");
-            return Err(RolloutError::invalid("strategy", reason));
-        }
+        (_, Some(required)) => return Err(RolloutError::StrategyRequired(required)),
         (StrategyChoice::Unspecified | StrategyChoice::None, None) => return Ok(()),
         (StrategyChoice::Default, None) => STANDARD.to_owned(),
         (StrategyChoice::Named(name), None) => name.clone(),

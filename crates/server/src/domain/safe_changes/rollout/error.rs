@@ -1,5 +1,6 @@
 //! Errors of the operations on rollouts.
 
+use super::progress::RolloutState;
 use crate::auth::Denied;
 use crate::auth::authorization::reviewer::ReviewError;
 use crate::domain::operation::error::OperationError;
@@ -13,6 +14,15 @@ pub(crate) enum RolloutError {
     /// A field of the request is invalid.
     #[error("invalid {field}: {reason}")]
     Invalid { field: String, reason: String },
+    /// The request has another strategy than the one with this name.
+    #[error("invalid strategy: the namespace's policy requires the strategy {0:?}")]
+    StrategyRequired(String),
+    /// An open rollout changes one of the same configs.
+    #[error(
+        "config {config} is in rollout {id} ({state}), whose changes, strategy or schedule may \
+         differ; wait for it to end, or abort it with `quorate rollout abort {id}`"
+    )]
+    Overlap { config: String, id: u64, state: RolloutState },
     /// The rollout's state does not allow the action.
     #[error("cannot {action} rollout {id}: {reason}")]
     State { action: &'static str, id: u64, reason: String },

@@ -8,6 +8,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::actions::{ActionContext, RolloutAction};
 use super::error::RolloutError;
 use super::progress::RolloutState;
 use super::query::{self, ChangeVersions};
@@ -23,6 +24,7 @@ pub(crate) struct OpenChange {
     pub(crate) operation: PlannedOperation,
     pub(crate) rollout: u64,
     pub(crate) state: RolloutState,
+    pub(crate) may_abort: bool,
 }
 
 /// Iterates over the open rollouts that can still publish their changes. A pending one cannot if
@@ -56,13 +58,14 @@ pub(crate) async fn catch_up(node: &Node, deadline: Instant) -> Result<(), Rollo
 /// Returns the open changes to the configs that the caller may list, even if the rest of their
 /// rollout is hidden from the caller. Blocking.
 pub(crate) fn changes(
-    state: &State,
-    caller: &Caller,
+    context: ActionContext<'_>,
     namespace: Option<&NamespaceId>,
 ) -> Vec<OpenChange> {
+    let ActionContext { state, caller, .. } = context;
     let mut found = Vec::new();
     for rollout in open_rollouts(state, namespace.map(NamespaceId::as_str)) {
         let idle = idle_changes(state, &rollout);
+        let may_abort = context.is_permitted(RolloutAction::Abort, &rollout);
         let changes = rollout.keys().into_iter().zip(&rollout.changes).enumerate();
         for (index, (key, change)) in changes.filter(|(_, (key, _))| caller.can_list_masked(key)) {
             // The omission confirms a guess of the content, so it needs permission to read.
@@ -70,7 +73,7 @@ pub(crate) fn changes(
                 continue;
             }
             let (operation, state) = (change.operation, rollout.progress.state);
-            found.push(OpenChange { key, operation, rollout: rollout.id, state });
+            found.push(OpenChange { key, operation, rollout: rollout.id, state, may_abort });
         }
     }
     found
@@ -92,7 +95,7 @@ fn idle_changes(state: &State, rollout: &Rollout) -> Vec<bool> {
 /// Returns the open rollout that has the same effect as `new`, whose changes are `items`.
 ///
 /// # Errors
-/// [`RolloutError::Conflict`] if there is none, but another changes one of the same configs.
+/// [`RolloutError::Overlap`] if there is none, but another changes one of the same configs.
 pub(super) fn find_same(
     state: &State,
     caller: &Caller,
@@ -113,17 +116,13 @@ pub(super) fn find_same(
         {
             return Ok(Some(other));
         }
-        conflict.get_or_insert_with(|| {
-            format!(
-                "config {} is in rollout {id} ({}), whose changes, strategy or schedule may differ; \
-                 wait for it to end, or abort it with `quorate rollout abort {id}`",
-                shared.parts().join("/"),
-                other.progress.state,
-                id = other.id,
-            )
+        conflict.get_or_insert_with(|| RolloutError::Overlap {
+            config: shared.parts().join("/"),
+            id: other.id,
+            state: other.progress.state,
         });
     }
-    conflict.map_or(Ok(None), |text| Err(RolloutError::Conflict(text)))
+    conflict.map_or(Ok(None), Err)
 }
 
 /// Returns whether a rollout has exactly the requested changes. A request may omit the creations
@@ -148,7 +147,7 @@ fn has_changes(
 }
 
 /// Compares the results of two changes, regardless of their authors and preconditions.
-fn is_same(one: &ChangeItem, other: &ChangeItem) -> bool {
+pub(super) fn is_same(one: &ChangeItem, other: &ChangeItem) -> bool {
     match (one, other) {
         (ChangeItem::Publish(one), ChangeItem::Publish(other)) => {
             one.content == other.content

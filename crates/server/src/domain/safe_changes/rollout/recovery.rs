@@ -9,6 +9,7 @@ use quorate_raft::node::Node;
 use tokio::time::sleep;
 
 use super::driver::RolloutDriver;
+use super::origin;
 use super::progress::RolloutState;
 use super::record::Rollout;
 use super::storage::{self, StoredRollout};
@@ -133,11 +134,15 @@ async fn unhealthy_clients(
 /// Returns the redelivery that a caller can make after a rollout was rolled back or reverted, if
 /// a client listens to its configs.
 pub(crate) async fn redelivery(node: &Node, caller: &Caller, id: u64) -> Option<RedeliveryOffer> {
-    let StoredRollout { rollout, revision, phase_revision } =
-        StoredRollout::find(&node.store().snapshot(), id)?;
-    let is_rolled_back = rollout.progress.state == RolloutState::RolledBack;
-    let undone =
-        is_rolled_back.then_some(phase_revision).or(rollout.reverted.as_ref().map(|_| revision))?;
+    let state = node.store().snapshot();
+    let stored = StoredRollout::find(&state, id)?;
+    let rollout = &stored.rollout;
+    let undone = if rollout.progress.state == RolloutState::RolledBack {
+        stored.phase_revision
+    } else {
+        origin::revert_revision(&state, &stored)?
+    };
+    drop(state);
     let offer = redelivery::offer(node, caller, undone).await?;
     let listeners = redelivery::listening_addresses(node, rollout.updated_keys()).await;
     (!listeners.is_empty()).then_some(offer)

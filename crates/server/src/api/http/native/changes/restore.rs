@@ -8,6 +8,7 @@ use quorate_core::content::ContentType;
 use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
 
+use super::write::{self, ApprovalRequest};
 use crate::api::http::native::changes::{change_error, change_failed};
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
@@ -26,7 +27,7 @@ use crate::api::params;
 use crate::api::state::App;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
-use crate::domain::config::atomic_changes::{self, ChangeOptions, MAX_PARTS};
+use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::restore::past_state::{InvalidTarget, RestoreTarget};
 use crate::domain::config::restore::plan::{RestorePlan, RestoreScope};
 use crate::domain::config::restore::{self, RestoreBatchError, RestoreItem, VersionOrigin};
@@ -34,7 +35,7 @@ use crate::domain::config::{
     Consistency, await_consistency, check_author, check_fields, read_note,
 };
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyChoice};
+use crate::domain::operation::propose::WriteMode;
 use crate::domain::safe_changes::rollout::error::RolloutError;
 
 /// Waits until this node has every acknowledged write, so that a plan misses none.
@@ -209,49 +210,31 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<RestoreRe
             return Err(change_error(StatusCode::BAD_REQUEST, position, &failure.to_string()));
         }
     }
-    let (count, items) = (changes.len(), caller.authorize_all(changes)?);
-    if !batch.request_approval {
-        let options = ChangeOptions { expected: expected.clone(), emergency, ends_freeze: false };
-        let (node, deadline) = (&app.node, app.deadline());
-        let revision = if batch.dry_run {
-            atomic_changes::dry_run(node, items, options, deadline)
-                .await
-                .map(|()| node.store().revision())
-        } else {
-            atomic_changes::change_with(node, items, options, deadline).await.map(|it| it.revision)
-        };
-        return Ok(ok(&RestoreResult {
-            revision: revision.map_err(|failure| write_error(app, &failure, &expected))?.0,
-            changes: count,
-            rollout: None,
-            warnings: Vec::new(),
-        }));
-    }
-    let rollout = NewRollout {
-        items,
-        registry_name: None,
-        expected: expected.clone(),
-        strategy: StrategyChoice::Unspecified,
-        not_before: None,
-        not_after: None,
-        author,
-        person: caller.person(),
-        is_auth_enforced: caller.is_enforced(),
-        request_id: None,
-        attaches: batch.attach,
-        ends_freeze: false,
-        is_dry_run: batch.dry_run,
+    let items = caller.authorize_all(changes)?;
+    let mode = WriteMode::from_dry_run(batch.dry_run);
+    let result = if batch.request_approval {
+        let attaches = batch.attach;
+        let approval =
+            ApprovalRequest { items, expected: expected.clone(), author, attaches, mode };
+        write::for_approval(&request, approval).await
+    } else {
+        let options =
+            ChangeOptions { expected: expected.clone(), emergency, mode, ..Default::default() };
+        write::directly(&request, items, options, None).await.map_err(RolloutError::Failed)
     };
-    let created =
-        create::create(&app.node, caller, rollout, app.deadline()).await.map_err(|error| {
-            if let RolloutError::Failed(failure) = &error {
-                return write_error(app, failure, &expected);
-            }
-            rollouts::rollout_error(&error)
-        })?;
-    let revision = app.node.store().revision().0;
-    let rollout = (!batch.dry_run).then_some(created.rollout.id);
-    Ok(ok(&RestoreResult { revision, changes: count, rollout, warnings: created.warnings }))
+    let result = result.map_err(|error| {
+        if let RolloutError::Failed(failure) = &error {
+            return write_error(app, failure, &expected);
+        }
+        rollouts::rollout_error(&error)
+    })?;
+    Ok(ok(&RestoreResult {
+        revision: result.revision.unwrap_or_default(),
+        changes: result.changes,
+        rollout: result.rollout,
+        required_approvals: result.required_approvals,
+        warnings: result.warnings,
+    }))
 }
 
 fn write_error(

@@ -11,7 +11,9 @@ use crate::api::http::native::pipeline::parameters::{invalid_cursor, key_name};
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
-use crate::api::native_types::config::{HistoryList, HistoryOperation, HistoryRow, VersionAt};
+use crate::api::native_types::config::{
+    HistoryList, HistoryOperation, HistoryRollout, HistoryRow, VersionAt,
+};
 use crate::audit::{Actor, AuditLog};
 use crate::auth::{Allowed, Caller, Masked, Read};
 use crate::document::key_name::KeyName;
@@ -22,6 +24,7 @@ use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::safe_changes::rollout::origin::RolloutOrigins;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
@@ -58,18 +61,21 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryLis
         before: before.map(|text| text.parse().map_err(|_| invalid_cursor())).transpose()?,
         limit: parameters.number("limit", DEFAULT_AND_MAX_LIMIT.0, DEFAULT_AND_MAX_LIMIT.1)?,
     };
-    let ((records, next), located, state) = request
+    let ((records, next), origins, located, state) = request
         .scan(move |_, cancellation| {
             let located = at
                 .map(|(key, at)| version_at(&state, &key, Revision(at)).map(|it| to_location(&it)));
-            (history::scan_page(&state, &caller, &filter, cancellation), located, state)
+            let page = history::scan_page(&state, &caller, &filter, cancellation);
+            let entries = page.0.iter().map(|(entry, _)| &**entry);
+            let origins = RolloutOrigins::find_visible(&state, &caller, entries);
+            (page, origins, located, state)
         })
         .await?;
     // `total` is the number of changes that the revision made. A client that receives fewer entries
     // knows that the others have expired or that it may not read them.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
     let list = HistoryList {
-        records: records.iter().map(to_row).collect(),
+        records: records.iter().map(|entry| to_row(entry, &origins)).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
         version_at: located.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
@@ -156,7 +162,7 @@ const fn to_location(version: &PastVersion) -> VersionAt {
 }
 
 /// Formats an entry as a row. Fields that cannot be read from a corrupt record are null.
-fn to_row((entry, summary): &LoadedEntry) -> HistoryRow {
+fn to_row((entry, summary): &LoadedEntry, origins: &RolloutOrigins) -> HistoryRow {
     let operation = match entry.operation {
         Operation::Insert => HistoryOperation::Create,
         Operation::Update => HistoryOperation::Update,
@@ -192,6 +198,10 @@ fn to_row((entry, summary): &LoadedEntry) -> HistoryRow {
         rollback_of,
         note: source.map(|source| source.note.clone()),
         touched: None,
+        rollout: origins.of(entry).map(|stored| HistoryRollout {
+            id: stored.rollout.id,
+            approvers: stored.rollout.approvals.iter().map(|it| it.person.name.clone()).collect(),
+        }),
     }
 }
 

@@ -19,6 +19,9 @@ impl WriteQuery {
         if is_dry_run(&params) != Ok(false) {
             return Err(NO_DRY_RUN);
         }
+        if params.first("dryRun").map_err(malformed)?.is_some_and(|value| value.trim() != "false") {
+            return Err("dryRun belongs in the request body; nothing was changed");
+        }
         let namespace = params.namespace("namespace").map_err(malformed)?;
         Ok(Self { namespace: namespace.unwrap_or_default().into_owned() })
     }

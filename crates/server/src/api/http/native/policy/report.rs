@@ -97,7 +97,7 @@ impl<'a> PolicyReport<'a> {
                 freeze_applies: is_freezable,
                 freeze: freeze().filter(|_| is_freezable),
                 is_direct_write_allowed: policy
-                    .check_direct_write(key, DirectWrite::Update, now_ms)
+                    .check_direct_write(key, DirectWrite::Config, now_ms)
                     .is_ok(),
                 can_bypass: caller.can(key, Action::Administer) && caller.can_write(key),
             }

@@ -1,0 +1,98 @@
+//! The last step of `/changes`, `/changes/rollback` and `/restore`: writes the changes that the
+//! handler has built, rehearses them, or submits them for approval.
+
+use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
+
+use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::native_types::config::ChangesResult;
+use crate::audit::{AuditEvent, Outcome};
+use crate::auth::{Allowed, Write};
+use crate::domain::config::atomic_changes::{self, ChangeOptions};
+use crate::domain::config::listeners::Wait;
+use crate::domain::config::write_report;
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::propose::WriteMode;
+use crate::domain::safe_changes::rollout::create::{self, Created, NewRollout, StrategyChoice};
+use crate::domain::safe_changes::rollout::error::RolloutError;
+
+/// Makes an atomic change, or in a dry run checks it.
+pub(super) async fn directly(
+    request: &NativeRequest,
+    items: Allowed<Write, Vec<ChangeItem>>,
+    options: ChangeOptions,
+    wait: Option<Wait>,
+) -> Result<ChangesResult, OperationError> {
+    let node = &request.app.node;
+    let dry_run = options.mode == WriteMode::DryRun;
+    let keys: Vec<_> = items.iter().map(|item| item.key().clone()).collect();
+    let (reply, listeners) =
+        atomic_changes::change_and_wait(node, items, options, wait, request.app.deadline()).await?;
+    let mut result = ChangesResult {
+        revision: Some(reply.revision.0),
+        changes: keys.len(),
+        listeners,
+        dry_run,
+        ..ChangesResult::default()
+    };
+    if !dry_run {
+        result.omissions = write_report::after_write(node, request.caller(), keys).await;
+    }
+    Ok(result)
+}
+
+/// Changes for which a request asks for approval.
+pub(super) struct ApprovalRequest {
+    pub(super) items: Allowed<Write, Vec<ChangeItem>>,
+    pub(super) expected: Vec<ExpectedRevision>,
+    pub(super) author: WriteSource,
+    /// As in [`NewRollout`].
+    pub(super) attaches: bool,
+    pub(super) mode: WriteMode,
+}
+
+/// Creates the rollout with the least that the policy accepts, or in a dry run checks it.
+pub(super) async fn for_approval(
+    request: &NativeRequest,
+    ApprovalRequest { items, expected, author, attaches, mode }: ApprovalRequest,
+) -> Result<ChangesResult, RolloutError> {
+    let node = &request.app.node;
+    let caller = request.caller();
+    let changes = items.len();
+    let dry_run = mode == WriteMode::DryRun;
+    let new = NewRollout {
+        items,
+        registry_name: None,
+        expected,
+        strategy: StrategyChoice::Unspecified,
+        not_before: None,
+        not_after: None,
+        author,
+        person: caller.person(),
+        is_auth_enforced: caller.is_enforced(),
+        request_id: None,
+        attaches,
+        ends_freeze: false,
+        is_dry_run: dry_run,
+    };
+    let Created { rollout, is_new, warnings } =
+        create::create(node, caller, new, request.app.deadline()).await?;
+    if is_new {
+        audit(request, format!("create rollout {}", rollout.id), Outcome::Done);
+    }
+    Ok(ChangesResult {
+        revision: Some(node.store().revision().0),
+        changes,
+        dry_run,
+        rollout: (!dry_run).then_some(rollout.id),
+        required_approvals: Some(rollout.required_approvals),
+        warnings,
+        ..ChangesResult::default()
+    })
+}
+
+/// Records an action on a rollout. The audit log has all of them, but omits the ordinary config
+/// changes of these routes.
+pub(super) fn audit(request: &NativeRequest, resource: String, outcome: Outcome) {
+    let action = format!("{} {}", request.parts.method, request.path());
+    request.app.audit.record(AuditEvent { actor: request.actor(), action, resource, outcome });
+}

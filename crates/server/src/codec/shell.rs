@@ -8,6 +8,12 @@ pub fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
+/// Formats a flag with its value. A value that starts with `-` is attached, so that it is no flag.
+pub fn option(flag: &str, value: &str) -> String {
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    format!("{flag}{separator}{}", quote(value))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -17,5 +23,11 @@ mod tests {
         assert_eq!(quote("prod/G/db.yml"), "prod/G/db.yml");
         assert_eq!(quote("$(id) it's"), r"'$(id) it'\''s'");
         assert_eq!(quote(""), "''");
+    }
+
+    #[test]
+    fn option_attaches_value_with_leading_dash() {
+        assert_eq!(option("-n", "prod"), "-n prod");
+        assert_eq!(option("-n", "-a b"), "-n='-a b'");
     }
 }

@@ -416,7 +416,7 @@ pub struct ChangesResult {
     #[cfg_attr(test, schemars(with = "u64"))]
     pub revision: Option<u64>,
     /// Number of configs in the change.
-    pub(crate) changes: usize,
+    pub changes: usize,
     /// Delivery to listeners. Present only if waitForListeners was set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listeners: Option<DeliveryReport>,

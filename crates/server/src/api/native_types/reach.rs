@@ -27,7 +27,7 @@ pub enum ReachRequest {
 }
 
 /// An unpublished change. It has one of `content` and `version`.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReachDraft {

@@ -79,7 +79,7 @@ pub struct RolloutView {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redelivery: Option<RedeliveryOffer>,
     /// Actions that the caller may take now.
-    pub(crate) actions: Vec<RolloutAction>,
+    pub actions: Vec<RolloutAction>,
     /// The leader's latest results. Only in GET /rollouts/{id}.
     pub gates: Vec<GateResult>,
     pub clients: Option<ClientsByVersion>,

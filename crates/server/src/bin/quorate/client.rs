@@ -70,6 +70,8 @@ pub(crate) struct ApiResponse {
     pub(crate) revision: Option<u64>,
     /// The `quorate-error` header: the stable code of an error.
     pub(crate) error_code: Option<String>,
+    /// The `quorate-error-details` header, a URL-encoded form.
+    pub(crate) error_details: Option<String>,
     /// The `quorate-denied` header, percent-encoded.
     pub(crate) denied: Option<String>,
     /// For a 403 response from Quorate, a JSON object whose `message` explains the denial.
@@ -303,12 +305,11 @@ impl ApiClient {
             HttpRequest { method: method.clone(), url, headers, body: body.clone(), timeout };
         let response = self.client.send(request).await?;
         let status = response.status().as_u16();
-        let revision = response.headers().get("quorate-revision");
-        let revision = revision.and_then(|it| it.to_str().ok()?.parse().ok());
-        let error_code = response.headers().get("quorate-error");
-        let error_code = error_code.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        let denied = response.headers().get("quorate-denied");
-        let denied = denied.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
+        let revision = header("quorate-revision").and_then(|it| it.parse().ok());
+        let error_code = header("quorate-error");
+        let error_details = header("quorate-error-details");
+        let denied = header("quorate-denied");
         // No size limit, because backups and exports are as large as the cluster's data.
         let body = response.body(usize::MAX).await?;
         let denial = (status == 403 && self.context.is_some()).then(|| Denial {
@@ -319,7 +320,7 @@ impl ApiClient {
         });
         let message = denial.and_then(|denial| denial.explain());
         let body = message.map_or(body, |message| json!({"message": message}).to_string().into());
-        Ok(ApiResponse { status, revision, error_code, denied, body })
+        Ok(ApiResponse { status, revision, error_code, error_details, denied, body })
     }
 }
 

@@ -39,10 +39,10 @@ impl SuspectChange {
         let oldest_ms = clock::unix_ms().saturating_sub(REVERT_WINDOW_HOURS * 3_600_000);
         let recent = current.filter(|it| it.modified().0 > oldest_ms);
         let rollout = recent.and_then(|it| ring::completed_rollout(state, it.modify_revision()));
-        let namespace = shell::quote(key.namespace());
+        let namespace = shell::option("-n", key.namespace());
         let undo = current.and(revision).map(|revision| match rollout {
             Some(id) => format!("quorate rollout revert {id}"),
-            None => format!("quorate config revert --revision {revision} -n {namespace}"),
+            None => format!("quorate config revert --revision {revision} {namespace}"),
         });
         Self { config: key.into(), revision, rollout, failed_starts, undo }
     }

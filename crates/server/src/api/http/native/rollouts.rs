@@ -48,11 +48,12 @@ pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
                 .with_code(ApiErrorCode::InvalidRequest)
                 .with_detail("field", field)
         }
-        RolloutError::StrategyRequired(name) => {
+        RolloutError::StrategyRequired { namespace, name } => {
             NativeError { error: &error.to_string(), change: None, field: Some("strategy") }
                 .to_response(StatusCode::BAD_REQUEST)
                 .with_code(ApiErrorCode::InvalidRequest)
                 .with_detail("field", "strategy")
+                .with_detail("namespace", namespace)
                 .with_detail("strategy", name)
         }
         RolloutError::Overlap { id, .. } => respond(StatusCode::CONFLICT, ApiErrorCode::Conflict)

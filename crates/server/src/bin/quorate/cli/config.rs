@@ -23,18 +23,15 @@ pub(super) mod rollback;
 mod search;
 pub(crate) mod transfer;
 
-use std::collections::BTreeSet;
-
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use quorate::api::native_types::config::{ChangesResult, ConfigListenerPage, ConfigSummary};
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::date::iso8601;
-use quorate::codec::form::encoded;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::args::{ConfigCommand, ConfigListArgs, content_type};
 use self::diff::masked_diff;
-use self::publishing::{PublishMode, correct_advice};
+use self::publishing::PublishMode;
 use super::applications::clients::config_not_found;
 use super::applications::usage;
 use super::args::data::{NoteFlag, parameter};
@@ -43,23 +40,18 @@ use super::context::paging::RowList;
 use super::context::{CommandContext, seen_namespaces};
 use super::safe_changes::open_rollouts::OpenRollouts;
 use super::safe_changes::rollout::args::RolloutFlags;
-use crate::client::change_request::{
-    CHANGES_PATH, ChangeBatch, ConfigChange, ConfigPublish, DryRunOutcome,
-};
+use super::safe_changes::submit::plan::AtomicPlan;
+use super::safe_changes::submit::report::{DryRunText, Submitted, UndoOutput};
+use super::safe_changes::submit::{Submission, submit};
+use crate::client::change_request::ConfigChange;
 use crate::client::current_config::CurrentConfig;
-use crate::client::lenient_serde::from_object;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{
-    DataEnvelope, Received, check_response, error_status, parse_response,
-};
+use crate::client::response::{DataEnvelope, Received, ServerError, error_status};
 use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
 use crate::terminal::output::{
-    plain_text, pluralize, pretty_json, print_error, row, table, truncation_note, yes_or_no,
+    plain_text, pluralize, pretty_json, row, table, truncation_note, yes_or_no,
 };
 use crate::terminal::text_file;
-
-const NOTES_UNSUPPORTED: &str =
-    "the server does not support change notes: upgrade it, or omit --note";
 
 impl CommandContext {
     async fn fetch_details(&self, name: &ResourceName) -> Result<Option<Received<CurrentConfig>>> {
@@ -95,17 +87,16 @@ impl CommandContext {
     pub(super) async fn fetch_for_write(&self, name: &ResourceName) -> Result<CurrentConfig> {
         let error = match self.fetch_latest(name).await {
             Err(error)
-                if error_status(&error) == Some(403)
-                    && error.to_string().starts_with("permission denied") =>
+                if ServerError::of(&error).is_some_and(|it| it.code == "permission_denied") =>
             {
                 error
             }
             result => return result,
         };
-        let form = format!("{}&content=probe", name.v3_query("dataId"));
-        let dry_run = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
-        if dry_run.status == 403 {
-            check_response(&dry_run)?;
+        if let Err(denial) = self.server.predict_publish(name, None).await
+            && error_status(&denial) == Some(403)
+        {
+            return Err(denial);
         }
         bail!("{error}. This command reads the configuration before it changes it")
     }
@@ -120,49 +111,6 @@ impl CommandContext {
         Ok(config)
     }
 
-    /// Commits `changes` atomically. With `wait_for_listeners`, also waits for listeners to receive them.
-    pub(super) async fn commit_changes(
-        &self,
-        changes: &[ConfigChange],
-        wait_for_listeners: bool,
-    ) -> Result<Received<ChangesResult>> {
-        let wait_for_listeners = wait_for_listeners.then_some("all");
-        let (note, emergency) = (self.note.as_deref(), self.emergency.as_deref());
-        let request = ChangeBatch { changes, wait_for_listeners, note, emergency };
-        let result = self.server.post_json(CHANGES_PATH, &request).await.map_err(explain_note)?;
-        for publish in changes.iter().filter_map(ConfigChange::as_publish) {
-            seen_namespaces::note(&publish.name.namespace);
-        }
-        self.warn_about_rules(changes).await;
-        Ok(result)
-    }
-
-    /// Returns the reason why the server would reject a publish, if any.
-    pub(super) async fn rejection_reason(&self, publish: &ConfigPublish) -> Result<Option<String>> {
-        let Some(outcome) = self.dry_run(publish).await? else { return Ok(None) };
-        Ok(outcome
-            .rejection()
-            .filter(|_| !outcome.is_blocked_by_policy || self.emergency.is_none()))
-    }
-
-    /// Returns the server's prediction for a publish, or `None` if the user may not ask for it.
-    pub(super) async fn dry_run(&self, publish: &ConfigPublish) -> Result<Option<DryRunOutcome>> {
-        let form = format!(
-            "{}&content={}&type={}",
-            ResourceName::from(&publish.name).v3_query("dataId"),
-            encoded(&publish.content),
-            encoded(publish.content_type())
-        );
-        let response = self.server.post_form("/v3/console/cs/config?dry-run=true", form).await?;
-        if response.status == 403 {
-            // The dry run needs write permission. Ignore a denial, so that a read-only user can
-            // still preview the diff.
-            return Ok(None);
-        }
-        let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;
-        Ok(Some(from_object(&dry_run.data.unwrap_or_default())))
-    }
-
     /// Returns the clients that listen to a configuration.
     pub(super) async fn listeners(
         &self,
@@ -170,20 +118,6 @@ impl CommandContext {
     ) -> Result<Received<ConfigListenerPage>> {
         self.server.get_json(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
     }
-}
-
-/// Replaces an older server's "unknown field" error for `--note` or `--emergency` with advice.
-/// Returns other errors unchanged.
-fn explain_note(error: anyhow::Error) -> anyhow::Error {
-    if error_status(&error) == Some(400) && error.to_string().starts_with("unknown field `note`") {
-        return anyhow!(NOTES_UNSUPPORTED);
-    }
-    if error_status(&error) == Some(400)
-        && error.to_string().starts_with("unknown field `emergency`")
-    {
-        return anyhow!("the server does not support policies: omit --emergency");
-    }
-    error
 }
 
 impl ApiCommand for ConfigCommand {
@@ -202,25 +136,25 @@ impl ApiCommand for ConfigCommand {
             }
             Self::Create(args) => return args.perform(ctx, PublishMode::Create).await,
             Self::Delete { names, rollout, dry_run, .. } => {
-                return delete(ctx, &names, &rollout, dry_run).await;
+                return delete(ctx, &names, rollout, dry_run).await;
             }
-            Self::Edit { config, yes, .. } => {
-                publishing::edit_and_publish(ctx, &config.resolve(ctx)?, yes).await?
+            Self::Edit { config, yes, approval, .. } => {
+                return publishing::edit::run(ctx, &config.resolve(ctx)?, yes, &approval).await;
             }
             Self::Diff(args) => return history::diff(ctx, args).await,
-            Self::Promote(args) => return correct_advice(promote::promote(ctx, &args).await),
-            Self::Copy(args) => return correct_advice(promote::copy(ctx, &args).await),
-            Self::Replace(args) => return correct_advice(args.perform(ctx).await),
+            Self::Promote(args) => return promote::promote(ctx, &args).await,
+            Self::Copy(args) => return promote::copy(ctx, &args).await,
+            Self::Replace(args) => return args.perform(ctx).await,
             Self::History { config, key, removed, limit } => match (config.resolve(ctx)?, key) {
                 (Some(name), Some(key)) => {
                     history::list::values(ctx, &name, &key, limit.rows).await?
                 }
                 (name, _) => history::list::changes(ctx, name, removed, limit.rows).await?,
             },
-            Self::Revert(args) => args.perform(ctx).await?,
+            Self::Revert(args) => return args.perform(ctx).await,
             Self::Rollback(args) => {
                 args.warn_if_revert();
-                args.perform(ctx).await?
+                return args.perform(ctx).await;
             }
             Self::Restore(args) => return args.perform(ctx).await,
             Self::Gray(args) => return args.command.perform(ctx).await,
@@ -333,7 +267,7 @@ async fn list(ctx: &CommandContext, args: ConfigListArgs) -> Result<String> {
 async fn delete(
     ctx: &CommandContext,
     names: &[String],
-    rollout: &RolloutFlags,
+    flags: RolloutFlags,
     is_dry_run: bool,
 ) -> Result<CommandOutput> {
     let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
@@ -344,30 +278,34 @@ async fn delete(
     }
     usage::note_use(ctx, &names).await;
     let listed: Vec<_> = names.iter().map(ResourceName::to_string).collect();
-    if is_dry_run {
-        ctx.note_planned(&changes).await;
-        let text = format!("dry run: would delete {}\n", listed.join(", "));
-        return Ok(ctx.format_result(&serde_json::json!({"removed": listed}), text).into());
+    let mut open = OpenRollouts::default();
+    if flags.abort_rollouts {
+        open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
     }
-    if rollout.abort_rollouts {
-        let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
-        rollout.settle(ctx, open, &changes, false).await?;
-    }
-    if rollout.is_requested() {
-        return rollout.submit(ctx, &changes, "").await;
-    }
-    let response = ctx.commit_changes(&changes, rollout.wait).await?;
-    omissions::warn(&response.omissions);
-    ctx.note_written(response.revision, rollout.wait).await;
-    let revision = plain_text(&response.revision);
-    // `config revert` changes only the selected namespace, which a profile may set.
-    for namespace in names.iter().map(|name| &name.namespace).collect::<BTreeSet<_>>() {
-        print_error(&format!(
-            "to undo, run: quorate config revert --revision {revision} -n {namespace}"
-        ));
-    }
+    let undo = UndoOutput::StandardError;
+    let submission = Submission { flags, is_dry_run, open, undo, ..Submission::default() };
+    let result = match submit(ctx, &mut AtomicPlan::new(changes), submission).await? {
+        Submitted::Requested(requested) => return Ok(requested.output),
+        Submitted::Rehearsed(verdict) => {
+            let text = DryRunText {
+                preview: "",
+                noun: "deletion",
+                effect: &format!("would delete {}", listed.join(", ")),
+                changes: names.len(),
+                json: json!({"removed": listed}),
+            };
+            return Ok(verdict.output(ctx, text));
+        }
+        Submitted::Unchanged => {
+            let text = format!("deleted {} by aborting its rollout\n", listed.join(", "));
+            return Ok(ctx.format_result(&ChangesResult::default(), text).into());
+        }
+        Submitted::Written(written) => written.result(),
+    };
+    omissions::warn(&result.omissions);
+    let revision = plain_text(&result.revision);
     let text = format!("deleted {} at revision {revision}\n", listed.join(", "));
-    Ok(ctx.format_result(&response, text).into())
+    Ok(ctx.format_result(&result, text).into())
 }
 
 async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> {

@@ -29,6 +29,8 @@ use crate::terminal::output::pretty_json;
 /// The API client and the global options of a running command.
 pub(super) struct CommandContext {
     pub(super) server: ApiClient,
+    /// The connection flags for the end of a printed command.
+    pub(super) connection_words: String,
     pub(super) is_json: bool,
     /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(super) namespace: Option<String>,
@@ -54,6 +56,7 @@ impl CommandContext {
     pub(super) fn open(flags: &ClientFlags<'_>) -> Result<Self> {
         Ok(Self {
             server: ApiClient::open(&flags.connect_options())?,
+            connection_words: flags.to_shell_words(),
             is_json: flags.is_json,
             namespace: None,
             group_flag: None,
@@ -64,6 +67,11 @@ impl CommandContext {
             secrets: Mutex::default(),
             has_noted_reach: AtomicBool::new(false),
         })
+    }
+
+    /// Returns a command that the user can paste to reach the same cluster. `arguments` are quoted.
+    pub(super) fn command(&self, arguments: &str) -> String {
+        format!("quorate {arguments}{}", self.connection_words)
     }
 
     /// Returns the value of `--group`, unless it is absent or empty.

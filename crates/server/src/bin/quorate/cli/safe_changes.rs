@@ -1,5 +1,6 @@
 //! The commands for rollouts, events and webhooks, and the checks that precede a change.
 //!
+//! - [`submit`]: the one path by which commands change configurations.
 //! - [`rollout`]: `quorate rollout`, and the flags that make a change through a rollout.
 //! - [`open_rollouts`], [`policy_check`]: check a change against open rollouts and rules.
 //! - [`redelivery`]: the advice that follows a rollback.
@@ -10,3 +11,4 @@ pub(super) mod open_rollouts;
 pub(super) mod policy_check;
 pub(super) mod redelivery;
 pub(super) mod rollout;
+pub(super) mod submit;

@@ -1,23 +1,33 @@
 //! The changes that the CLI sends to `POST /quorate/v1/changes`.
 
 use quorate::api::native_types::config::{ConfigName, ConfigSummary};
+use quorate::codec::form::encoded;
 use quorate_core::content::Md5;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+use super::ApiClient;
 use super::config_metadata::FileMetadata;
 use super::current_config::CurrentConfig;
-use super::lenient_serde::or_default;
+use super::lenient_serde::{from_object, or_default};
 use super::resource_name::ResourceName;
+use super::response::{DataEnvelope, parse_response};
 use crate::terminal::output::plain_text;
 
 pub(crate) const CHANGES_PATH: &str = "/quorate/v1/changes";
+
+pub(crate) const NOTES_UNSUPPORTED: &str =
+    "the server does not support change notes: upgrade it, or omit --note";
 
 /// Maximum number of changes in one atomic write.
 pub(crate) const MAX_CHANGES: usize = 1000;
 
 /// Maximum content bytes in a batch of several changes. Well below the server's request size limit.
 pub(crate) const MAX_BATCH_BYTES: usize = 16 << 20;
+
+/// Maximum content bytes in a rollout of several changes. The server's 8 MiB include the metadata.
+const MAX_ROLLOUT_BYTES: usize = 6 << 20;
 
 /// The request body. The server rejects unknown fields, so unused ones are omitted.
 #[derive(Default, Serialize)]
@@ -102,6 +112,11 @@ impl ConfigPublish {
         Self { name: name.into(), content, metadata, expected_md5, only }
     }
 
+    /// Makes the publish create its configuration.
+    pub(crate) fn into_creation(self) -> Self {
+        Self { expected_md5: None, only: Some("new"), ..self }
+    }
+
     pub(crate) fn content_type(&self) -> &str {
         self.metadata.content_type.as_deref().unwrap_or_default()
     }
@@ -113,7 +128,7 @@ impl From<ConfigPublish> for ConfigChange {
     }
 }
 
-/// The server's response to a dry run, which checks a publish without storing it.
+/// The response to the dry run of Nacos's publish route.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct DryRunOutcome {
@@ -139,6 +154,28 @@ impl DryRunOutcome {
     /// Returns the reason why the server would reject the publish, if it would.
     pub(crate) fn rejection(&self) -> Option<String> {
         (self.outcome == "refuse").then(|| plain_text(&self.reason))
+    }
+}
+
+impl ApiClient {
+    /// Runs the dry run of Nacos's publish route, which every release has.
+    pub(crate) async fn predict_publish(
+        &self,
+        name: &ResourceName,
+        publish: Option<&ConfigPublish>,
+    ) -> anyhow::Result<DryRunOutcome> {
+        // Any content shows the permission and the policy.
+        let content = publish.map_or("probe", |it| &it.content);
+        let content_type = publish.map_or("", ConfigPublish::content_type);
+        let form = format!(
+            "{}&content={}&type={}",
+            name.v3_query("dataId"),
+            encoded(content),
+            encoded(content_type)
+        );
+        let response = self.post_form("/v3/console/cs/config?dry-run=true", form).await?;
+        let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;
+        Ok(from_object(&dry_run.data.unwrap_or_default()))
     }
 }
 
@@ -170,12 +207,26 @@ pub(crate) fn is_up_to_date(
 /// Splits changes into batches that each fit in one request. If `is_atomic` is set, all changes
 /// stay in one batch.
 pub(crate) fn split_batches(changes: &[ConfigChange], is_atomic: bool) -> Vec<&[ConfigChange]> {
+    if is_atomic {
+        return Vec::from_iter(Some(changes).filter(|all| !all.is_empty()));
+    }
+    split_by_size(changes, MAX_BATCH_BYTES)
+}
+
+/// Splits changes into batches that each fit in one rollout, which changes one namespace. A policy
+/// cannot be staged, so it gets its own.
+pub(crate) fn split_rollouts(changes: &[ConfigChange]) -> Vec<&[ConfigChange]> {
+    let group = |change: &ConfigChange| (change.name().namespace, change.publishes_policy());
+    let groups = changes.chunk_by(|one, next| group(one) == group(next));
+    groups.flat_map(|changes| split_by_size(changes, MAX_ROLLOUT_BYTES)).collect()
+}
+
+fn split_by_size(changes: &[ConfigChange], max_bytes: usize) -> Vec<&[ConfigChange]> {
     let mut batches = Vec::new();
     let (mut start, mut bytes) = (0, 0);
     for (at, change) in changes.iter().enumerate() {
         let size = change.as_publish().map_or(0, |publish| publish.content.len());
-        if !is_atomic && at > start && (at - start == MAX_CHANGES || bytes + size > MAX_BATCH_BYTES)
-        {
+        if at > start && (at - start == MAX_CHANGES || bytes + size > max_bytes) {
             batches.extend(changes.get(start..at));
             (start, bytes) = (at, 0);
         }

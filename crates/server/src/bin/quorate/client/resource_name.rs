@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use quorate::api::native_types::config::ConfigName;
 use quorate::api::native_types::service::ServiceName;
 use quorate::codec::form::encoded;
+use quorate::codec::shell;
 
 /// The default namespace.
 pub(crate) const DEFAULT_NAMESPACE: &str = "public";
@@ -26,6 +27,17 @@ impl ResourceName {
     pub(crate) fn new(namespace: &str, group: &str, name: &str) -> Self {
         let [namespace, group, name] = [namespace, group, name].map(str::to_owned);
         Self { namespace, group, name }
+    }
+
+    /// Returns the arguments that name the resource in a printed command.
+    pub(crate) fn to_shell_words(&self) -> String {
+        if !self.namespace.starts_with('-') {
+            return shell::quote(&self.to_string());
+        }
+        // An argument that starts with a dash would be read as a flag.
+        let namespace = shell::option("-n", &self.namespace);
+        let name = shell::quote(&format!("{}/{}", self.group, self.name));
+        format!("{name} {namespace}")
     }
 
     pub(crate) fn parts(&self) -> [&str; 3] {

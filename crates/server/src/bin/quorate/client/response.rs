@@ -3,6 +3,7 @@
 use std::ops::Deref;
 
 use quorate::api::params::with_valid_characters;
+use quorate::codec::form::decode;
 use serde::de::{self, DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
@@ -13,8 +14,8 @@ use super::{ApiClient, ApiResponse};
 /// A response other than the expected result.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ResponseError {
-    #[error("{message} ({status})")]
-    Status { status: u16, message: String },
+    #[error("{} ({})", .0.message, .0.status)]
+    Status(ServerError),
     #[error(
         "unexpected response with status {status} and no JSON body; check that --server is \
          Quorate's HTTP address, including the path prefix of any reverse proxy"
@@ -24,10 +25,47 @@ pub(crate) enum ResponseError {
     Malformed(#[source] serde_json::Error),
 }
 
+/// An error response. Decide by its code and details; the message is for people.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ServerError {
+    pub(crate) status: u16,
+    pub(crate) message: String,
+    /// The stable error code, or "" if the server sent none.
+    pub(crate) code: String,
+    /// The details, as a URL-encoded form.
+    pub(crate) details: String,
+    /// The position of the rejected change in its request, starting at 1.
+    pub(crate) change: Option<usize>,
+}
+
+impl ServerError {
+    /// Returns the error response that caused `error`, if there was one.
+    pub(crate) fn of(error: &anyhow::Error) -> Option<&Self> {
+        match error.downcast_ref()? {
+            ResponseError::Status(error) => Some(error),
+            ResponseError::NotJson { .. } | ResponseError::Malformed(_) => None,
+        }
+    }
+
+    pub(crate) fn detail(&self, name: &str) -> Option<String> {
+        let mut pairs = self.details.split('&').filter_map(|pair| pair.split_once('='));
+        let (_, value) = pairs.find(|(key, _)| *key == name)?;
+        Some(decode(value.as_bytes()).ok()?.into_owned())
+    }
+}
+
+impl From<ServerError> for anyhow::Error {
+    fn from(error: ServerError) -> Self {
+        ResponseError::Status(error).into()
+    }
+}
+
 /// Returns the HTTP status of the error response that caused `error`, if there was one.
 pub(crate) fn error_status(error: &anyhow::Error) -> Option<u16> {
     match error.downcast_ref()? {
-        ResponseError::Status { status, .. } | ResponseError::NotJson { status } => Some(*status),
+        ResponseError::Status(ServerError { status, .. }) | ResponseError::NotJson { status } => {
+            Some(*status)
+        }
         ResponseError::Malformed(_) => None,
     }
 }
@@ -153,14 +191,19 @@ pub(crate) fn parse_response<T: DeserializeOwned>(
     if status == 200 {
         return serde_json::from_value(body).map_err(ResponseError::Malformed);
     }
-    let detail = from_object::<ErrorDetails>(&body).into_message();
+    let fields = from_object::<ErrorDetails>(&body);
+    let change = fields.change;
+    let detail = fields.into_message();
     let message = detail.as_deref().or(body.as_str()).unwrap_or_default();
-    if response.error_code.as_deref() == Some("starting") {
+    let code = response.error_code.clone().unwrap_or_default();
+    let message = if code == "starting" {
         let cause = message.trim_start_matches("caused: ").trim_end_matches(';');
-        let message = format!("{cause}; if this lasts, run `quorate doctor`");
-        return Err(ResponseError::Status { status, message });
-    }
-    Err(ResponseError::Status { status, message: with_valid_characters(message.trim().to_owned()) })
+        format!("{cause}; if this lasts, run `quorate doctor`")
+    } else {
+        with_valid_characters(message.trim().to_owned())
+    };
+    let details = response.error_details.clone().unwrap_or_default();
+    Err(ResponseError::Status(ServerError { status, message, code, details, change }))
 }
 
 /// Checks that a response is successful, and discards its body.
@@ -208,7 +251,14 @@ mod tests {
     use super::*;
 
     fn response(status: u16, body: &'static str) -> ApiResponse {
-        ApiResponse { status, revision: None, error_code: None, denied: None, body: body.into() }
+        ApiResponse {
+            status,
+            revision: None,
+            error_code: None,
+            error_details: None,
+            denied: None,
+            body: body.into(),
+        }
     }
 
     #[test]

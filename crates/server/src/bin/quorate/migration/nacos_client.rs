@@ -395,6 +395,7 @@ mod tests {
                 status: 404,
                 revision: None,
                 error_code: None,
+                error_details: None,
                 denied: None,
                 body: body.into(),
             };

@@ -313,7 +313,12 @@ fn apply_policy(
     let name = match (&request.strategy, required) {
         (StrategyChoice::Unspecified | StrategyChoice::Default, Some(required)) => required,
         (StrategyChoice::Named(name), Some(required)) if *name == required => required,
-        (_, Some(required)) => return Err(RolloutError::StrategyRequired(required)),
+        (_, Some(name)) => {
+            return Err(RolloutError::StrategyRequired {
+                namespace: rollout.namespace.clone(),
+                name,
+            });
+        }
         (StrategyChoice::Unspecified | StrategyChoice::None, None) => return Ok(()),
         (StrategyChoice::Default, None) => STANDARD.to_owned(),
         (StrategyChoice::Named(name), None) => name.clone(),

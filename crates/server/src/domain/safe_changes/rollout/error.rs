@@ -14,9 +14,9 @@ pub(crate) enum RolloutError {
     /// A field of the request is invalid.
     #[error("invalid {field}: {reason}")]
     Invalid { field: String, reason: String },
-    /// The request has another strategy than the one with this name.
-    #[error("invalid strategy: the namespace's policy requires the strategy {0:?}")]
-    StrategyRequired(String),
+    /// The request has another strategy than the policy requires.
+    #[error("invalid strategy: the namespace's policy requires the strategy {name:?}")]
+    StrategyRequired { namespace: String, name: String },
     /// An open rollout changes one of the same configs.
     #[error(
         "config {config} is in rollout {id} ({state}), whose changes, strategy or schedule may \

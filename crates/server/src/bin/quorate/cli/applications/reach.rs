@@ -47,11 +47,7 @@ impl CommandContext {
 
     /// Prints the notes of a dry run.
     pub(in crate::cli) async fn note_planned(&self, changes: &[ConfigChange]) {
-        let draft = |change: &ConfigChange| match change {
-            ConfigChange::Publish(it) => text_draft(&it.name, &it.content, it.content_type()),
-            ConfigChange::Remove { name, .. } => stored_draft(name, None),
-        };
-        self.note_reach(ReachRequest::Drafts(changes.iter().map(draft).collect())).await;
+        self.note_reach(ReachRequest::Drafts(changes.iter().map(draft_of).collect())).await;
     }
 
     /// Fetches and prints the notes, once per command. Returns them if the server provided them.
@@ -99,6 +95,13 @@ fn cut<T>(all: &mut Vec<T>, max: usize) -> Option<bool> {
     let count = all.len();
     all.truncate(max);
     (count > 0).then_some(count > max)
+}
+
+pub(in crate::cli) fn draft_of(change: &ConfigChange) -> ReachDraft {
+    match change {
+        ConfigChange::Publish(it) => text_draft(&it.name, &it.content, it.content_type()),
+        ConfigChange::Remove { name, .. } => stored_draft(name, None),
+    }
 }
 
 /// Returns the draft that publishes a history entry's version or, without one, deletes the config.

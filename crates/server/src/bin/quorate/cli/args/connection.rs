@@ -11,7 +11,7 @@ use quorate::codec::shell;
 
 use super::profile::{self, Profile};
 use crate::client::ConnectOptions;
-use crate::client::endpoints::node_addresses;
+use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
 
 /// The heading of the connection flags in `--help`.
 pub(in crate::cli) const HEADING: &str = "Connection options";
@@ -71,27 +71,6 @@ impl ConnectionArgs {
     pub(in crate::cli) const fn names_server(&self) -> bool {
         self.server.is_some() || self.profile.is_some()
     }
-
-    /// Returns the flags that were given, each after a space, for the end of a suggested command.
-    pub(in crate::cli) fn to_shell_words(&self) -> String {
-        let flags = [
-            ("server", &self.server),
-            ("username", &self.username),
-            ("token-file", &self.token_file),
-            ("cluster-secret-file", &self.cluster_secret_file),
-            ("data-dir", &self.node_data_dir),
-            ("ca-file", &self.ca_file),
-            ("certificate-file", &self.certificate_file),
-            ("key-file", &self.key_file),
-            ("profile", &self.profile),
-        ];
-        flags
-            .into_iter()
-            .filter_map(|(name, value)| {
-                Some(format!(" --{name} {}", shell::quote(value.as_ref()?)))
-            })
-            .collect()
-    }
 }
 
 /// The common flags of a command, with the environment and the profile that supply their defaults.
@@ -122,6 +101,30 @@ impl<'a> ClientFlags<'a> {
             profile::drop_credentials(&mut profile);
         }
         Ok(Self { profile, ..self })
+    }
+
+    /// Returns the flags, each after a space, with which a printed command reaches the same cluster as
+    /// the same user. They include the variables that select a cluster, which may have been set for
+    /// this command only. They name credential files, but never a credential.
+    pub(in crate::cli) fn to_shell_words(&self) -> String {
+        let given = &self.connection;
+        let variable = |name| (self.environment)(name).filter(|value| !value.is_empty());
+        let server = given.server.clone().or_else(|| variable("QUORATE_SERVER"));
+        let profile = given.profile.clone().or_else(|| variable("QUORATE_PROFILE"));
+        let flags = [
+            ("--server", &server.and_then(without_credentials)),
+            ("--username", &given.username),
+            ("--token-file", &given.token_file),
+            ("--cluster-secret-file", &given.cluster_secret_file),
+            ("--data-dir", &given.node_data_dir),
+            ("--ca-file", &given.ca_file),
+            ("--certificate-file", &given.certificate_file),
+            ("--key-file", &given.key_file),
+            ("--profile", &profile),
+        ];
+        let words =
+            flags.iter().filter_map(|(flag, value)| Some(shell::option(flag, value.as_ref()?)));
+        words.map(|word| format!(" {word}")).collect()
     }
 
     /// Returns the non-empty value of an environment variable, or else the profile's value for it.
@@ -172,6 +175,15 @@ impl<'a> ClientFlags<'a> {
             allows_saved_login,
         }
     }
+}
+
+/// Removes user information and queries from server URLs. The client ignores both.
+fn without_credentials(server: String) -> Option<String> {
+    if !server.contains(['@', '?', '#']) {
+        return Some(server);
+    }
+    let nodes = ServerEndpoints::parse(&server).ok()?.nodes;
+    Some(nodes.iter().map(ServerEndpoint::url).collect::<Vec<_>>().join(","))
 }
 
 /// Returns the HTTP address of the node that last used `data_dir`.

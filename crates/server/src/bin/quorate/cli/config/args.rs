@@ -15,7 +15,7 @@ use super::restore::args::ConfigRestoreArgs;
 use super::rollback::args::RollbackArgs;
 use super::transfer::args::{ExportArgs, ImportArgs};
 use crate::cli::args::data::{LimitFlag, NoteFlag};
-use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::args::{ApprovalFlag, RolloutFlags};
 
 #[derive(Debug, Clone, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {
@@ -72,7 +72,7 @@ pub(in crate::cli) enum ConfigCommand {
         #[arg(long, short)]
         yes: bool,
         /// List the configurations and their use without deleting them
-        #[arg(long, conflicts_with = "RolloutFlags")]
+        #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         rollout: RolloutFlags,
@@ -86,6 +86,8 @@ pub(in crate::cli) enum ConfigCommand {
         /// Publish without asking for confirmation
         #[arg(long, short)]
         yes: bool,
+        #[command(flatten)]
+        approval: ApprovalFlag,
         #[command(flatten)]
         note: NoteFlag,
     },
@@ -115,32 +117,22 @@ pub(in crate::cli) enum ConfigCommand {
         #[command(flatten)]
         limit: LimitFlag,
     },
-    // `revert` and `rollback` were one command, so each still accepts the other's hidden flag.
-    /// Undo one change, or all changes of one revision
+    /// Undo a change, or return a configuration to an earlier version
     #[command(
         alias = "undo",
         override_usage = "\
-            quorate config revert [OPTIONS] NAME          (undo the last change)\n       \
-            quorate config revert [OPTIONS] --revision N  (undo the changes made by N)\n       \
-            quorate config revert [OPTIONS] --id ID       (undo one history entry)",
+            quorate config revert [OPTIONS] NAME                  (undo the last change)\n       \
+            quorate config revert [OPTIONS] NAME --to-revision N  (return to the version at N)\n       \
+            quorate config revert [OPTIONS] --revision N          (undo the changes made by N)\n       \
+            quorate config revert [OPTIONS] --id ID               (undo one history entry)",
         after_help = "Lists the affected configurations, and asks for confirmation if standard input \
             is a terminal. With --revision or --id, only configurations in the selected namespace \
-            (-n) and group (-g) are changed. To return to a version, use `config rollback`.",
-        mut_arg("to_revision", |flag| flag.hide(true)),
-        mut_arg("id", |flag| flag.help("ID of the history entry to undo"))
+            (-n) and group (-g) are changed. Undoing all changes of a rollout needs no approval for \
+            72 hours."
     )]
     Revert(RollbackArgs),
-    /// Return a configuration to an earlier version
-    #[command(
-        override_usage = "\
-            quorate config rollback [OPTIONS] NAME                  (the previous version)\n       \
-            quorate config rollback [OPTIONS] NAME --to-revision N  (the version at N)\n       \
-            quorate config rollback [OPTIONS] --id ID --force       (the version in a history entry)",
-        after_help = "Asks for confirmation if standard input is a terminal. Without --to-revision, \
-            a NAME whose last change created it is deleted. To undo the changes of a revision, use \
-            `config revert`.",
-        mut_arg("revision", |flag| flag.hide(true))
-    )]
+    /// Same as `config revert`
+    #[command(hide = true)]
     Rollback(RollbackArgs),
     /// Restore the configurations of a namespace to an earlier time or revision
     Restore(Box<ConfigRestoreArgs>),

@@ -26,9 +26,10 @@ use serde_json::{Value, json};
 
 use self::args::GrayCommand;
 use super::args::content::SourceArgs;
-use super::{NOTES_UNSUPPORTED, history};
+use super::history;
 use crate::cli::applications::reach::text_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::client::change_request::NOTES_UNSUPPORTED;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::{DataEnvelope, check_response, parse_response};
 use crate::client::{FORM, OutgoingRequest};

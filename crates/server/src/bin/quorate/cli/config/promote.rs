@@ -5,7 +5,6 @@ pub(in crate::cli) mod args;
 mod report;
 
 use std::fs;
-use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -16,7 +15,7 @@ use quorate::domain::config::masking::view::PLACEHOLDER;
 use quorate::domain::config::promotion::plan::{
     KeyChangeKind, KeyRisk, KeySelection, PromotionObstacle, PromotionPlan,
 };
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
 use super::diff::masked_diff::render;
@@ -25,14 +24,16 @@ use super::publishing;
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
-use crate::client::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::cli::safe_changes::submit::plan::AtomicPlan;
+use crate::cli::safe_changes::submit::report::add_json_fields;
+use crate::cli::safe_changes::submit::{Question, Submission, submit};
+use crate::client::change_request::{ConfigChange, is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{pretty_json, print, print_error};
-use crate::terminal::prompt::prompt_choice;
+use crate::terminal::output::{print, print_error};
 use crate::terminal::text_file;
 
 /// A source and a target, with the server's plan for the versions that were read.
@@ -86,35 +87,35 @@ impl SourceTargetArgs {
         &self,
         ctx: &CommandContext,
         to: &ResourceName,
-        change: Option<ConfigPublish>,
-        mut summary: String,
+        mut plan: AtomicPlan,
+        summary: String,
         diff: &str,
     ) -> Result<CommandOutput> {
-        if let Some(change) = &change {
+        if let Some(change) = plan.changes.first().and_then(ConfigChange::as_publish) {
             check_content(to, &change.content)?;
             ctx.warn_about_content(to, change.content_type(), &change.content).await?;
-            if !self.dry_run && !self.yes && std::io::stdin().is_terminal() {
-                write!(std::io::stderr(), "{}{diff}", std::mem::take(&mut summary))?;
-                let reply = prompt_choice(&format!("Publish {to}? [y/N]"), "ny")?;
-                ensure!(reply == 'y', "canceled; nothing was changed");
-            }
         }
-        if !ctx.is_json {
+        let mut open = OpenRollouts::default();
+        // If there is a write, the server checks it against the open rollouts.
+        if plan.changes.is_empty() || self.rollout.abort_rollouts {
+            open = OpenRollouts::for_config(ctx, to).await?;
+        }
+        let asks = Question::is_asked(self.yes, self.dry_run);
+        let mut preview = String::new();
+        if asks && !plan.changes.is_empty() {
+            preview = format!("{summary}{diff}");
+        } else if !ctx.is_json {
             print(&summary);
         }
-        // If there is a write, the server checks it against the open rollouts.
-        if change.is_none() || self.rollout.abort_rollouts {
-            let open = OpenRollouts::for_config(ctx, to).await?;
-            let changes = Vec::from_iter(change.clone().map(ConfigChange::from));
-            self.rollout.settle(ctx, open, &changes, self.dry_run).await?;
-        }
-        match change {
-            None => Ok(publishing::unchanged(ctx, to).into()),
-            Some(change) if self.dry_run => {
-                publishing::preview(ctx, &change, &self.rollout, diff).await
-            }
-            Some(change) => publishing::submit(ctx, change, &self.rollout).await,
-        }
+        let submission = Submission {
+            flags: self.rollout.clone(),
+            is_dry_run: self.dry_run,
+            open,
+            question: asks.then(|| Question::yes_or_no(preview, format!("publish {to}"))),
+            ..Submission::default()
+        };
+        let submitted = submit(ctx, &mut plan, submission).await?;
+        publishing::report(ctx, to, &plan.changes, submitted, diff).await
     }
 }
 
@@ -153,17 +154,14 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         summary.insert_str(0, &format!("{to} does not exist yet; comments are not copied\n"));
         metadata = source.metadata();
     }
-    let change = plan.content.as_deref().map(|content| publish(&to, content, &metadata, &target));
+    let content = plan.content.as_deref().or(target.content());
+    let change = content.map(|content| publish(&to, content, &metadata, &target));
+    let change =
+        change.map(|it| AtomicPlan::single(it, plan.content.is_none())).unwrap_or_default();
     let diff =
         plan.diff.as_ref().map(|it| render(it, &to.to_string(), "promoted")).unwrap_or_default();
-    let mut output = args.common.submit(ctx, &to, change, summary, &diff).await?;
-    if ctx.is_json {
-        let mut result: Map<String, Value> =
-            serde_json::from_str(&output.text).context("cannot format the result")?;
-        result.insert("keys".to_owned(), json!(plan.changes));
-        output.text = pretty_json(&result);
-    }
-    Ok(output)
+    let output = args.common.submit(ctx, &to, change, summary, &diff).await?;
+    add_json_fields(ctx, output, json!({"keys": plan.changes}))
 }
 
 /// Warns if the target namespace has the source's counterpart under another name. The warning is
@@ -178,11 +176,11 @@ async fn warn_about_pair(
     let Some(paired) = pairs.get(from) else { return };
     let [source, target] = [from, paired].map(|it| shell::quote(&it.to_string()));
     let dry_run = if args.common.dry_run || args.output_file.is_some() { " --dry-run" } else { "" };
+    let flags = args.selection_flags();
     print_error(&format!(
         "warning: the target {to} is a new configuration, although {paired} exists. To promote to \
-         that one, run (with any --note or --rollout): quorate config promote \
-         {source} {target}{}{dry_run}",
-        args.selection_flags()
+         that one, run (with any --note or --rollout): {}",
+        ctx.command(&format!("config promote {source} {target}{flags}{dry_run}"))
     ));
 }
 
@@ -228,8 +226,12 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
     for field in metadata.fields_mut() {
         field.get_or_insert_default();
     }
+    let change = publish(&to, content, &metadata, &target);
     if is_up_to_date(content, &metadata, &target) {
-        return args.common.submit(ctx, &to, None, String::new(), "").await;
+        return args
+            .common
+            .submit(ctx, &to, AtomicPlan::single(change, true), String::new(), "")
+            .await;
     }
     if target.content().is_some() && !args.overwrite {
         let message = format!(
@@ -242,8 +244,7 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
     warn_about_secrets(&plan);
     let (old, new) = (to.to_string(), from.to_string());
     let diff = ctx.local_diff(target.side(&to, &old), source.side(&from, &new)).await?;
-    let change = publish(&to, content, &metadata, &target);
-    args.common.submit(ctx, &to, Some(change), String::new(), &diff).await
+    args.common.submit(ctx, &to, AtomicPlan::single(change, false), String::new(), &diff).await
 }
 
 fn warn_about_secrets(plan: &PromotionPlan) {

@@ -1,7 +1,7 @@
 //! `quorate config publish`, `create`, `set` and `edit`.
 
 mod content_warnings;
-mod edit;
+pub(super) mod edit;
 
 use std::path::Path;
 
@@ -10,18 +10,18 @@ use quorate::api::native_types::config::ChangesResult;
 use quorate_core::model::gray::ROLLOUT;
 use serde_json::json;
 
-use self::edit::edit;
 use super::args::{PublishArgs, content_type};
 use super::diff::masked_diff::LocalSide;
 use super::keys;
 use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
-use crate::cli::safe_changes::rollout::args::RolloutFlags;
-use crate::client::change_request::{ConfigChange, ConfigPublish, is_up_to_date, publish};
+use crate::cli::safe_changes::submit::plan::AtomicPlan;
+use crate::cli::safe_changes::submit::report::{DryRunText, Submitted};
+use crate::cli::safe_changes::submit::{Submission, submit};
+use crate::client::change_request::{ConfigChange, is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
-use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{plain_text, pluralize};
 use crate::terminal::text_file;
@@ -50,7 +50,7 @@ pub(super) async fn set(
     if assignments.is_empty() {
         return args.perform(ctx, PublishMode::Replace).await;
     }
-    correct_advice(args.perform(ctx, PublishMode::Set(&assignments)).await)
+    args.perform(ctx, PublishMode::Set(&assignments)).await
 }
 
 /// Returns the data ID that a file implies. Standard input and process substitutions imply none.
@@ -99,138 +99,87 @@ impl PublishArgs {
             if metadata.encrypted_data_key.is_none() {
                 current.check_keeps_data_key(&name, Some(&content))?;
             }
-            let is_needed = !is_up_to_date(&content, &metadata, current);
-            Ok(is_needed.then(|| publish(&name, &content, &metadata, current)))
+            let is_unchanged = is_up_to_date(&content, &metadata, current);
+            Ok(AtomicPlan::single(publish(&name, &content, &metadata, current), is_unchanged))
         };
         let mut current = ctx.fetch_for_write(&name).await?;
+        let mut open = OpenRollouts::default();
         // If there is a write, the server checks it against the open rollouts.
-        if plan(&current)?.is_none() || rollout.abort_rollouts {
-            let open = OpenRollouts::for_config(ctx, &name).await?;
+        if plan(&current)?.changes.is_empty() || rollout.abort_rollouts {
+            open = OpenRollouts::for_config(ctx, &name).await?;
             current = ctx.fetch_latest(&name).await?;
-            let changes = Vec::from_iter(plan(&current)?.map(ConfigChange::from));
-            if rollout.settle(ctx, open, &changes, dry_run).await? {
-                current = ctx.fetch_latest(&name).await?;
+        }
+        let mut plan = plan(&current)?;
+        let mut diff = String::new();
+        if let Some(change) = plan.changes.first().and_then(ConfigChange::as_publish) {
+            if current.content().is_none() {
+                namespace_check::warn_about_group(ctx, &name).await;
+            }
+            ctx.warn_about_content(&name, change.content_type(), &change.content).await?;
+            if dry_run {
+                let title = name.to_string();
+                let file =
+                    whole.as_ref().map_or("edited".into(), |_| source.file().to_string_lossy());
+                let before = current.side(&name, &title);
+                let after = before.with(&file, Some(&change.content));
+                let after = LocalSide { content_type: Some(change.content_type()), ..after };
+                diff = ctx.local_diff(before, after).await?;
             }
         }
-        let Some(change) = plan(&current)? else {
-            seen_namespaces::note(&name.namespace);
-            return Ok(unchanged(ctx, &name).into());
-        };
-        if current.content().is_none() {
-            namespace_check::warn_about_group(ctx, &name).await;
-        }
-        let content = change.content.clone();
-        ctx.warn_about_content(&name, change.content_type(), &content).await?;
-        if !dry_run {
-            let mut output = submit(ctx, change, &rollout).await?;
-            if whole.is_none() && output.is_success && !ctx.is_json {
-                let edited = keys::set(&name, &current, assignments)?;
-                output.text.insert_str(0, &edited.summary(rollout.is_requested()));
-            }
-            return Ok(output);
-        }
+        let is_rollout = rollout.is_requested();
+        let submission =
+            Submission { flags: rollout, is_dry_run: dry_run, open, ..Submission::default() };
+        let submitted = submit(ctx, &mut plan, submission).await?;
         seen_namespaces::note(&name.namespace);
-        let title = name.to_string();
-        let file = whole.map_or("edited".into(), |_| source.file().to_string_lossy());
-        let before = current.side(&name, &title);
-        let after = before.with(&file, Some(&content));
-        let after = LocalSide { content_type: Some(change.content_type()), ..after };
-        let diff = ctx.local_diff(before, after).await?;
-        preview(ctx, &change, &rollout, &diff).await
+        let mut output = report(ctx, &name, &plan.changes, submitted, &diff).await?;
+        if whole.is_none() && !dry_run && output.is_success && !ctx.is_json {
+            let edited = keys::set(&name, &current, assignments)?;
+            output.text.insert_str(0, &edited.summary(is_rollout));
+        }
+        Ok(output)
     }
 }
 
-/// Publishes a change directly, or through a rollout if the flags request one.
-pub(super) async fn submit(
+/// Returns the output of a command that publishes one configuration. A dry run shows the `diff`.
+pub(super) async fn report(
     ctx: &CommandContext,
-    change: ConfigPublish,
-    rollout: &RolloutFlags,
-) -> Result<CommandOutput> {
-    if rollout.is_requested() {
-        return rollout.submit(ctx, &[change.into()], "").await;
-    }
-    let name = ResourceName::from(&change.name);
-    let verb = if change.expected_md5.is_none() { "created" } else { "updated" };
-    let result = ctx.commit_changes(&[change.into()], rollout.wait).await?;
-    ctx.note_written(result.revision, rollout.wait).await;
-    Ok(published(ctx, verb, &name, &result).into())
-}
-
-/// Reports a dry run: the `diff`, and whether the server would accept the change.
-pub(super) async fn preview(
-    ctx: &CommandContext,
-    change: &ConfigPublish,
-    rollout: &RolloutFlags,
+    name: &ResourceName,
+    changes: &[ConfigChange],
+    submitted: Submitted,
     diff: &str,
 ) -> Result<CommandOutput> {
-    ctx.warn_about_rules(&[change.clone().into()]).await;
-    let listeners = ctx.listeners(&ResourceName::from(&change.name)).await?;
-    let releases = listeners.clients.iter().filter_map(|it| it.facts.gray_release.as_deref());
-    let clients = listeners.total.saturating_sub(releases.filter(|it| *it != ROLLOUT).count());
-    let rejection = if rollout.is_requested() {
-        rollout.rejection_reason(ctx, &[change.clone().into()]).await?
-    } else {
-        ctx.rejection_reason(change).await?
-    };
-    ctx.note_planned(&[change.clone().into()]).await;
-    let report = json!({"difference": diff, "clients": clients, "refusal": rejection});
-    let clients = pluralize(clients, "client");
-    let (is_success, summary) = match rejection {
-        None => (true, format!("dry run: {clients} would be notified")),
-        Some(reason) => (false, format!("dry run: the publish would be rejected: {reason}")),
-    };
-    Ok(CommandOutput { is_success, text: ctx.format_result(&report, format!("{diff}{summary}\n")) })
+    Ok(match submitted {
+        Submitted::Unchanged => unchanged(ctx, name).into(),
+        Submitted::Requested(requested) => requested.output,
+        Submitted::Rehearsed(verdict) => {
+            let listeners = ctx.listeners(name).await?;
+            let releases =
+                listeners.clients.iter().filter_map(|it| it.facts.gray_release.as_deref());
+            let held_back = releases.filter(|it| *it != ROLLOUT).count();
+            let clients = listeners.total.saturating_sub(held_back);
+            let text = DryRunText {
+                preview: diff,
+                noun: "publish",
+                effect: &format!("{} would be notified", pluralize(clients, "client")),
+                changes: 1,
+                json: json!({"difference": diff, "clients": clients}),
+            };
+            verdict.output(ctx, text)
+        }
+        Submitted::Written(written) => {
+            let mut publishes = changes.iter().filter_map(ConfigChange::as_publish);
+            let is_new = publishes.any(|it| it.expected_md5.is_none());
+            let verb = if is_new { "created" } else { "updated" };
+            let result = written.result();
+            let revision = plain_text(&result.revision);
+            let text = format!("{verb} {name} at revision {revision}{}\n", delivery(&result));
+            ctx.format_result(&result, text).into()
+        }
+    })
 }
 
-/// Runs `config edit`.
-pub(super) async fn edit_and_publish(
-    ctx: &CommandContext,
-    name: &ResourceName,
-    is_confirmed: bool,
-) -> Result<String> {
-    let current = ctx.fetch_latest(name).await?;
-    current.check_keeps_data_key(name, None)?;
-    namespace_check::warn(ctx).await;
-    if current.content().is_some() {
-        ctx.audit_reveal(name).await?;
-    } else {
-        namespace_check::warn_about_group(ctx, name).await;
-    }
-    let Some(draft) = edit(ctx, name, &current, is_confirmed).await? else {
-        return Ok(unchanged(ctx, name));
-    };
-    // Read the configuration again, so that a concurrent change to its metadata is kept. If its
-    // content has changed, publish against the original MD5, so that the server reports a conflict.
-    let latest = ctx.fetch_latest(name).await.map_err(|error| draft.with_saved_path(error))?;
-    let base = if latest.reported_md5 == current.reported_md5 { &latest } else { &current };
-    let change = publish(name, draft.content(), &FileMetadata::default(), base);
-    let result = ctx
-        .commit_changes(&[change.into()], false)
-        .await
-        .map_err(|error| draft.with_saved_path(error))?;
-    draft.remove();
-    ctx.note_written(result.revision, false).await;
-    Ok(published(
-        ctx,
-        if current.content().is_none() { "created" } else { "updated" },
-        name,
-        &result,
-    ))
-}
-
-pub(super) fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
+fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
     ctx.format_result(&ChangesResult::default(), format!("{name} is unchanged\n"))
-}
-
-fn published(
-    ctx: &CommandContext,
-    verb: &str,
-    name: &ResourceName,
-    result: &Received<ChangesResult>,
-) -> String {
-    let revision = plain_text(&result.revision);
-    let delivery = delivery(result);
-    ctx.format_result(result, format!("{verb} {name} at revision {revision}{delivery}\n"))
 }
 
 /// Returns the clause about the clients that received a change, or "" if the command did not wait.
@@ -249,15 +198,4 @@ pub(super) fn held_back(result: &ChangesResult) -> Option<String> {
     let noun = if names.len() == 1 { "release" } else { "releases" };
     let clients = pluralize(delivery.held_back, "client");
     Some(format!("{clients} held back by gray {noun} {}", names.join(", ")))
-}
-
-/// Corrects the server's advice to use `config publish`, for commands that do not read a file.
-pub(super) fn correct_advice(result: Result<CommandOutput>) -> Result<CommandOutput> {
-    let correct = |message: &str| {
-        let (before, after) = message.rsplit_once("with `quorate config publish ")?;
-        Some(format!("{before}repeat this command with `{after}"))
-    };
-    let CommandOutput { is_success, text } =
-        result.map_err(|error| correct(&error.to_string()).map_or(error, anyhow::Error::msg))?;
-    Ok(CommandOutput { is_success, text: correct(&text).filter(|_| !is_success).unwrap_or(text) })
 }

@@ -4,24 +4,27 @@ pub(in crate::cli) mod args;
 mod plan;
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::replacement::ReplacementRequest;
-use quorate::codec::shell;
 use quorate::domain::config::replacement::plan::{ReplacedConfig, ReplacementPlan};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use self::args::ReplaceArgs;
 use super::{omissions, publishing};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
+use crate::cli::safe_changes::submit::plan::{AtomicPlan, ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::report::{
+    DryRunText, Submitted, UndoOutput, add_json_fields,
+};
+use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::change_request::{ConfigChange, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{plain_text, pluralize, pretty_json, print, print_error};
-use crate::terminal::prompt::prompt_choice;
+use crate::terminal::output::{plain_text, pluralize, print, print_error};
 
 const OUTDATED: &str = "changed since the plan. Nothing was replaced; run the command again";
 
@@ -41,7 +44,7 @@ impl ReplaceArgs {
         check(namespace, &found)?;
         let changes = changes(ctx, namespace, &found.configs).await?;
         let rows = plan::rows(ctx, namespace, &found.configs).await?;
-        let asks = !self.dry_run && !self.yes && std::io::stdin().is_terminal();
+        let asks = Question::is_asked(self.yes, self.dry_run);
         if asks {
             write!(std::io::stderr(), "{}", plan::format(&rows))?;
         } else if !ctx.is_json {
@@ -53,19 +56,20 @@ impl ReplaceArgs {
         omissions::warn(&open.omissions(&format!("{effect} if it differs from this one")));
         ctx.note_planned(&changes).await;
         self.check_key_names(&found, asks)?;
-        if asks {
-            confirm(ctx, &request, &found.configs).await?;
-        }
-        self.rollout.settle(ctx, open, &changes, self.dry_run).await?;
-        let mut output = self.submit(ctx, &changes).await?;
-        if ctx.is_json {
-            let mut result: Map<String, Value> =
-                serde_json::from_str(&output.text).context("cannot format the result")?;
-            result.insert("plan".to_owned(), json!(rows));
-            result.insert("unchanged".to_owned(), json!(found.unchanged));
-            output.text = pretty_json(&result);
-        }
-        Ok(output)
+        let count = changes.len();
+        let action = format!("change {}", pluralize(count, "configuration"));
+        let submission = Submission {
+            flags: self.rollout,
+            is_dry_run: self.dry_run,
+            open,
+            question: asks.then(|| Question::yes_or_no(String::new(), action)),
+            undo: UndoOutput::Result,
+            ..Submission::default()
+        };
+        let mut plan =
+            ShownReplacement { request, shown: &found.configs, plan: AtomicPlan::new(changes) };
+        let output = report(ctx, count, submit(ctx, &mut plan, submission).await?);
+        add_json_fields(ctx, output, json!({"plan": rows, "unchanged": found.unchanged}))
     }
 
     /// Fails if unrelated keys may have the same value by chance, and no person reviews them.
@@ -84,78 +88,57 @@ impl ReplaceArgs {
         }
         Ok(())
     }
+}
 
-    async fn submit(
-        &self,
-        ctx: &CommandContext,
-        changes: &[ConfigChange],
-    ) -> Result<CommandOutput> {
-        let count = pluralize(changes.len(), "configuration");
-        if self.dry_run {
-            let rejection = self.rejection_reason(ctx, changes).await?;
-            let text = match &rejection {
-                Some(reason) => format!("dry run: the change would be rejected: {reason}\n"),
-                None => format!("dry run: {count} would change\n"),
-            };
-            let text = ctx.format_result(&json!({"refusal": rejection}), text);
-            return Ok(CommandOutput { is_success: rejection.is_none(), text });
+fn report(ctx: &CommandContext, changes: usize, submitted: Submitted) -> CommandOutput {
+    let count = pluralize(changes, "configuration");
+    match submitted {
+        Submitted::Unchanged => ctx.format_result(&json!({}), "no changes\n".to_owned()).into(),
+        Submitted::Requested(requested) => requested.output,
+        Submitted::Rehearsed(verdict) => {
+            let effect = &format!("{count} would change");
+            let text = DryRunText { preview: "", noun: "change", effect, changes, json: json!({}) };
+            verdict.output(ctx, text)
         }
-        if self.rollout.is_requested() {
-            let print_undo = |id| {
-                print_error(&format!(
-                    "to undo before it completes, run: quorate rollout abort {id}"
-                ));
-                print_error(&format!("to undo afterward, run: quorate rollout revert {id}"));
-            };
-            return self.rollout.submit_with(ctx, changes, "", print_undo).await;
+        Submitted::Written(written) => {
+            let result = written.result();
+            let revision = plain_text(&result.revision);
+            let delivery = publishing::delivery(&result);
+            let undo = written.undo.first();
+            let line = undo.map(|it| format!("to undo, run: {it}\n")).unwrap_or_default();
+            let text = format!("updated {count} at revision {revision}{delivery}\n{line}");
+            ctx.format_result(&result.with_fields(json!({"undo": undo})), text).into()
         }
-        let result = ctx.commit_changes(changes, self.rollout.wait).await?;
-        let revision = plain_text(&result.revision);
-        let namespace = shell::quote(ctx.default_namespace());
-        let mut undo = format!("quorate config revert --revision {revision} -n {namespace}");
-        // A profile's group would hide the changed configurations from the revert.
-        undo.extend(ctx.group_flag.as_ref().map(|it| format!(" -g {}", shell::quote(it))));
-        undo.extend(
-            ctx.emergency.as_ref().map(|_| format!(" --emergency 'undo revision {revision}'")),
-        );
-        let delivery = publishing::delivery(&result);
-        let text =
-            format!("updated {count} at revision {revision}{delivery}\nto undo, run: {undo}\n");
-        Ok(ctx.format_result(&result.with_fields(json!({"undo": undo})), text).into())
-    }
-
-    async fn rejection_reason(
-        &self,
-        ctx: &CommandContext,
-        changes: &[ConfigChange],
-    ) -> Result<Option<String>> {
-        if self.rollout.is_requested() {
-            return self.rollout.rejection_reason(ctx, changes).await;
-        }
-        for change in changes.iter().filter_map(ConfigChange::as_publish) {
-            if let Some(reason) = ctx.rejection_reason(change).await? {
-                return Ok(Some(format!("{}: {reason}", ResourceName::from(&change.name))));
-            }
-        }
-        Ok(None)
     }
 }
 
-/// Asks for confirmation, and checks that the plan is still current. Compare-and-set alone would
-/// miss a further file that has received the old value.
-async fn confirm(
-    ctx: &CommandContext,
-    request: &ReplacementRequest,
-    shown: &[ReplacedConfig],
-) -> Result<()> {
-    let question = format!("Change {}? [y/N]", pluralize(shown.len(), "configuration"));
-    ensure!(prompt_choice(&question, "ny")? == 'y', "canceled; nothing was changed");
-    let current = plan::fetch(ctx, request).await?;
-    let mut all = shown.iter().chain(&current.configs);
-    if let Some(it) = all.find(|it| !shown.contains(it) || !current.configs.contains(it)) {
-        bail!("{} has {OUTDATED}", ResourceName::new(&request.namespace, &it.group, &it.data_id));
+/// A replacement, with the plan that the user has seen.
+struct ShownReplacement<'a> {
+    request: ReplacementRequest,
+    shown: &'a [ReplacedConfig],
+    plan: AtomicPlan,
+}
+
+impl ChangePlan for ShownReplacement<'_> {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        self.plan.batches()
     }
-    check(&request.namespace, &current)
+
+    /// Compare-and-set alone would miss a further file that has received the old value.
+    async fn refresh(&mut self, ctx: &CommandContext) -> Result<()> {
+        let Self { request, shown, .. } = self;
+        let current = plan::fetch(ctx, request).await?;
+        let mut all = shown.iter().chain(&current.configs);
+        if let Some(it) = all.find(|it| !shown.contains(it) || !current.configs.contains(it)) {
+            let name = ResourceName::new(&request.namespace, &it.group, &it.data_id);
+            bail!("{name} has {OUTDATED}");
+        }
+        check(&request.namespace, &current)
+    }
+
+    async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
+        self.plan.replan(ctx).await
+    }
 }
 
 fn check(namespace: &str, found: &ReplacementPlan) -> Result<()> {

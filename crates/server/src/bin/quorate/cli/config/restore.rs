@@ -5,13 +5,11 @@ mod backups;
 mod from_backup;
 
 use std::collections::BTreeSet;
-use std::io::IsTerminal as _;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use quorate::api::native_types::reach::ReachRequest;
-use quorate::api::native_types::restore::{
-    RestorePart, RestorePlanReport, RestoreRequest, RestoreResult, RestoreRow,
-};
+use anyhow::{Context as _, Result, anyhow, bail};
+use quorate::api::native_types::config::ChangesResult;
+use quorate::api::native_types::reach::ReachDraft;
+use quorate::api::native_types::restore::{RestorePart, RestorePlanReport, RestoreRow};
 use quorate::codec::date::iso8601;
 use quorate::domain::config::atomic_changes::MAX_PARTS;
 use quorate::domain::config::omissions::OmissionReason;
@@ -22,6 +20,7 @@ use quorate::domain::config::restore::version::RestoredVersion;
 use quorate::domain::safe_changes::rollout::record::PlannedOperation;
 use quorate_core::key::NamespaceId;
 use serde::Serialize;
+use serde_json::json;
 
 use self::args::ConfigRestoreArgs;
 use self::from_backup::{EarlierVersion, LoadedPlan};
@@ -30,63 +29,72 @@ use super::omissions;
 use crate::cli::applications::reach::{stored_draft, text_draft};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput};
+use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{ErrorDetails, check_response, error_status};
+use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, pretty_json, print, print_error};
-use crate::terminal::prompt::prompt_choice;
-
-const RESTORE_PATH: &str = "/quorate/v1/restore";
 
 /// The `--json` output.
 #[derive(Serialize)]
 struct RestoreOutput<'a> {
     plan: &'a RestorePlanReport,
     /// One result per batch that was written.
-    results: &'a [RestoreResult],
+    results: &'a [Received<ChangesResult>],
     #[serde(rename = "fromEarlierBackup", skip_serializing_if = "<[_]>::is_empty")]
     earlier: &'a [EarlierVersion],
 }
 
-/// Returns the request for the notes on a plan that has not been applied.
-fn drafts(plan: &LoadedPlan) -> ReachRequest {
-    let draft = |RestoreRow { name, change }: &RestoreRow| match plan
-        .versions
-        .get(&ResourceName::from(name))
-        .and_then(|it| it.past.as_ref())
-    {
-        Some(version) => text_draft(name, &version.content, &version.r#type),
-        None => stored_draft(name, change.history_id),
-    };
-    ReachRequest::Drafts(plan.report.changes.iter().map(draft).collect())
+/// A restore, with what it takes to plan it again.
+struct RestoreRun<'a> {
+    args: &'a ConfigRestoreArgs,
+    scope: RestoreScope,
+    open: OpenRollouts,
+    plan: LoadedPlan,
 }
 
-impl ConfigRestoreArgs {
-    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let open = OpenRollouts::load(ctx).await?;
-        let has_open = !open.ids().is_empty();
-        let scope = self.scope(ctx)?;
-        let mut plan = self.plan(ctx, &scope).await?;
-        let mut obstacle = self.obstacle(&plan.report);
-        let open = self.affected(open, &scope, &plan.report);
-        // Abort no rollout, and write no batch, if the server would reject a later step.
-        let has_steps = split_batches(&plan.report.changes).len() > 1
-            || self.abort_rollouts && !open.ids().is_empty();
-        let mut rehearsal = Ok(());
-        if obstacle.is_none() && (self.dry_run || has_steps) {
-            rehearsal = self.rehearse(ctx, &plan, has_open).await;
+impl ChangePlan for RestoreRun<'_> {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        let plan = &self.plan;
+        let batch = |rows: &[RestoreRow]| {
+            let parts: Vec<_> = rows.iter().map(|row| to_part(plan, row)).collect();
+            PlannedBatch::Built {
+                route: BuildingRoute::Restore,
+                body: json!({"revision": plan.report.revision, "changes": parts}),
+                drafts: rows.iter().map(|row| to_draft(plan, row)).collect(),
+            }
+        };
+        split_batches(&plan.report.changes).into_iter().map(batch).collect()
+    }
+
+    fn resume_arguments(&self) -> String {
+        format!(" with --to {}", self.plan.report.revision)
+    }
+
+    async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
+        let shown = changed_names(&self.plan.report);
+        self.plan = self.args.plan(ctx, &self.scope).await?;
+        if changed_names(&self.plan.report) != shown {
+            self.present(ctx).await?;
         }
-        if obstacle.is_none() && rehearsal.is_ok() && self.settle(ctx, &open, &plan.report).await? {
-            plan = self.plan(ctx, &scope).await?;
-            obstacle = self.obstacle(&plan.report);
-        }
+        self.args.obstacle(&self.plan.report).map_or(Ok(()), |obstacle| Err(anyhow!(obstacle)))
+    }
+}
+
+impl RestoreRun<'_> {
+    /// Prints the plan and its warnings.
+    async fn present(&mut self, ctx: &CommandContext) -> Result<()> {
+        let Self { args, open, plan, .. } = self;
         // The server reports only the rollouts that have started, even if this command aborts them.
         let conflicts = open.omissions("conflicts with the restore");
         plan.report.omissions.retain(|it| {
             it.reason != OmissionReason::Rollout
                 || !conflicts.iter().any(|other| other.name() == it.name())
         });
-        if !self.abort_rollouts && !self.request_approval {
+        if !args.abort_rollouts && !args.request_approval {
             plan.report.omissions.extend(conflicts);
         }
         let report = &plan.report;
@@ -94,7 +102,7 @@ impl ConfigRestoreArgs {
             ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
         }
         if !ctx.is_json {
-            self.show(ctx, &plan).await?;
+            args.show(ctx, plan).await?;
         }
         if report.omits_unreadable {
             print_error("warning: configurations that you may not read are not restored");
@@ -109,40 +117,68 @@ impl ConfigRestoreArgs {
             ));
         }
         omissions::warn(&report.omissions);
-        rehearsal?;
-        let batches = split_batches(&report.changes);
-        let changes = pluralize(report.changes.len(), "change");
-        let mut results = Vec::new();
-        let summary = match &obstacle {
-            Some(obstacle) => {
-                print_error(obstacle);
-                String::new()
-            }
-            None if batches.is_empty() => "no changes\n".to_owned(),
-            None if self.dry_run => {
-                ctx.note_reach(drafts(&plan)).await;
-                format!("dry run: {changes} would be made\n")
-            }
-            None => {
-                if !self.yes && std::io::stdin().is_terminal() {
-                    let reply = prompt_choice(&format!("Make {changes}? [y/N]"), "ny")?;
-                    ensure!(reply == 'y', "restore canceled; nothing was changed");
+        Ok(())
+    }
+
+    fn output(
+        &self,
+        ctx: &CommandContext,
+        results: &[Received<ChangesResult>],
+        text: String,
+    ) -> String {
+        let LoadedPlan { report, earlier, .. } = &self.plan;
+        if ctx.is_json {
+            pretty_json(&RestoreOutput { plan: report, results, earlier })
+        } else {
+            text
+        }
+    }
+}
+
+impl ConfigRestoreArgs {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
+        let open = OpenRollouts::load(ctx).await?;
+        let scope = self.scope(ctx)?;
+        let plan = self.plan(ctx, &scope).await?;
+        let open = self.affected(open, &scope, &plan.report);
+        let mut run = RestoreRun { args: &self, scope, open: open.clone(), plan };
+        run.present(ctx).await?;
+        if let Some(obstacle) = self.obstacle(&run.plan.report) {
+            print_error(&obstacle);
+            return Ok(CommandOutput {
+                text: run.output(ctx, &[], String::new()),
+                is_success: false,
+            });
+        }
+        let changes = pluralize(run.plan.report.changes.len(), "change");
+        let asks = Question::is_asked(self.yes, self.dry_run);
+        let submission = Submission {
+            flags: RolloutFlags {
+                request_approval: self.request_approval,
+                abort_rollouts: self.abort_rollouts,
+                ..RolloutFlags::default()
+            },
+            is_dry_run: self.dry_run,
+            open,
+            question: asks.then(|| Question::yes_or_no(String::new(), format!("make {changes}"))),
+            undo: UndoOutput::Result,
+            ..Submission::default()
+        };
+        let (results, text) = match submit(ctx, &mut run, submission).await? {
+            Submitted::Unchanged => (Vec::new(), "no changes\n".to_owned()),
+            Submitted::Rehearsed(verdict) => match verdict.refusals.first() {
+                Some(refusal) => {
+                    bail!("the server would reject the restore: {}", refusal.describe())
                 }
-                results = self.commit(ctx, &plan, &batches, has_open).await?;
-                for warning in results.iter().flat_map(|result| &result.warnings) {
-                    print_error(&format!("warning: {warning}"));
-                }
-                if self.request_approval {
-                    ctx.note_change(drafts(&plan), false).await;
-                } else {
-                    ctx.note_written(results.iter().map(|it| it.revision), false).await;
-                }
-                summarize(&changes, &results)
+                None => (Vec::new(), format!("dry run: {changes} would be made\n")),
+            },
+            Submitted::Requested(requested) => (requested.results, requested.output.text),
+            Submitted::Written(written) => {
+                let summary = written.summary(run.plan.report.changes.len());
+                (written.results, summary)
             }
         };
-        let output = RestoreOutput { plan: report, results: &results, earlier: &plan.earlier };
-        let text = if ctx.is_json { pretty_json(&output) } else { summary };
-        Ok(CommandOutput { text, is_success: obstacle.is_none() })
+        Ok(run.output(ctx, &results, text).into())
     }
 
     /// Keeps the changes of open rollouts that would alter the result of the restore.
@@ -160,26 +196,6 @@ impl ConfigRestoreArgs {
             let is_later = operation == PlannedOperation::Create || kept.contains(name);
             changed.contains(name) || is_selected && (self.prune || !is_later)
         })
-    }
-
-    /// Fails if an open rollout conflicts with the restore, or with `--abort-rollouts` aborts it.
-    /// Returns whether the restore must be planned again.
-    async fn settle(
-        &self,
-        ctx: &CommandContext,
-        open: &OpenRollouts,
-        report: &RestorePlanReport,
-    ) -> Result<bool> {
-        if !self.abort_rollouts {
-            open.check(&changed_names(report))?;
-            return Ok(false);
-        }
-        let ids: Vec<_> = open.ids().iter().map(u64::to_string).collect();
-        if !ids.is_empty() && !self.dry_run && !self.yes && std::io::stdin().is_terminal() {
-            let reply = prompt_choice(&format!("Abort rollout {}? [y/N]", ids.join(", ")), "ny")?;
-            ensure!(reply == 'y', "restore canceled; nothing was changed");
-        }
-        open.abort(ctx, self.dry_run).await
     }
 
     fn scope(&self, ctx: &CommandContext) -> Result<RestoreScope> {
@@ -266,82 +282,6 @@ impl ConfigRestoreArgs {
             report.revision
         ))
     }
-
-    fn request(
-        &self,
-        ctx: &CommandContext,
-        plan: &LoadedPlan,
-        batch: &[RestoreRow],
-        has_open_rollouts: bool,
-    ) -> RestoreRequest {
-        RestoreRequest {
-            revision: plan.report.revision,
-            changes: batch.iter().map(|row| to_part(plan, row)).collect(),
-            user: None,
-            note: ctx.note.clone(),
-            emergency: ctx.emergency.clone(),
-            request_approval: self.request_approval,
-            // A server that lists open rollouts supports the field.
-            attach: self.request_approval && has_open_rollouts,
-            dry_run: false,
-        }
-    }
-
-    /// Fails as [`Self::commit`] would, but writes nothing.
-    async fn rehearse(
-        &self,
-        ctx: &CommandContext,
-        plan: &LoadedPlan,
-        has_open_rollouts: bool,
-    ) -> Result<()> {
-        let aborts = self.abort_rollouts;
-        for batch in split_batches(&plan.report.changes) {
-            let request = self.request(ctx, plan, batch, has_open_rollouts && !aborts);
-            let response =
-                ctx.server.post(RESTORE_PATH, &RestoreRequest { dry_run: true, ..request }).await?;
-            let message = ErrorDetails::parse(&response.body).into_message().unwrap_or_default();
-            let unchecked = match response.status {
-                400 if message.contains("unknown field `dryRun`") => "the server is too old",
-                // A user who may only read can still preview the changes.
-                403 if self.dry_run => "you lack the permission to make them",
-                409 if aborts && response.error_code.as_deref() == Some("in_rollout") => continue,
-                _ => {
-                    check_response(&response).context("the server would reject the restore")?;
-                    continue;
-                }
-            };
-            print_error(&format!(
-                "warning: cannot check that the changes would be accepted: {unchecked}"
-            ));
-            break;
-        }
-        Ok(())
-    }
-
-    async fn commit(
-        &self,
-        ctx: &CommandContext,
-        plan: &LoadedPlan,
-        batches: &[&[RestoreRow]],
-        has_open_rollouts: bool,
-    ) -> Result<Vec<RestoreResult>> {
-        let mut results: Vec<RestoreResult> = Vec::new();
-        for batch in batches {
-            let request = self.request(ctx, plan, batch, has_open_rollouts);
-            match ctx.server.post_json(RESTORE_PATH, &request).await {
-                Ok(result) => results.push(result),
-                Err(error) if results.is_empty() => return Err(explain_unsupported(error)),
-                Err(error) => bail!(
-                    "{error:#}; {} of {} batches were written. To finish, run the command again with \
-                     --to {}",
-                    results.len(),
-                    batches.len(),
-                    plan.report.revision
-                ),
-            }
-        }
-        Ok(results)
-    }
 }
 
 fn changed_names(report: &RestorePlanReport) -> BTreeSet<ResourceName> {
@@ -378,6 +318,13 @@ async fn diff(
     ctx.stored_diff(before, StoredSide { name, label: "restored", version: &version }).await
 }
 
+fn to_draft(plan: &LoadedPlan, RestoreRow { name, change }: &RestoreRow) -> ReachDraft {
+    match plan.versions.get(&ResourceName::from(name)).and_then(|it| it.past.as_ref()) {
+        Some(version) => text_draft(name, &version.content, &version.r#type),
+        None => stored_draft(name, change.history_id),
+    }
+}
+
 fn to_part(plan: &LoadedPlan, row: &RestoreRow) -> RestorePart {
     let versions = plan.versions.get(&ResourceName::from(&row.name));
     RestorePart {
@@ -404,20 +351,4 @@ fn split_batches(mut changes: &[RestoreRow]) -> Vec<&[RestoreRow]> {
         changes = rest;
     }
     batches
-}
-
-fn summarize(changes: &str, results: &[RestoreResult]) -> String {
-    let rollouts: Vec<_> = results.iter().filter_map(|it| Some(it.rollout?.to_string())).collect();
-    if !rollouts.is_empty() {
-        let (count, ids) = (pluralize(rollouts.len(), "rollout"), rollouts.join(", "));
-        return format!("submitted {changes} as {count}: {ids}; see `quorate rollout show`\n");
-    }
-    let revisions: Vec<_> = results.iter().map(|result| result.revision.to_string()).collect();
-    match &revisions[..] {
-        [revision] => format!(
-            "made {changes} at revision {revision}; to undo, run: quorate config revert --revision \
-             {revision}\n"
-        ),
-        _ => format!("made {changes} at revisions {}\n", revisions.join(", ")),
-    }
 }

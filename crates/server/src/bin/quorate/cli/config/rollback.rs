@@ -1,71 +1,109 @@
-//! `quorate config revert` and `rollback`: plans the change, asks for confirmation and commits it.
+//! `quorate config revert`, and its hidden twin `rollback`: plans the undo and reports its result.
 
 pub(super) mod args;
 mod plan;
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use quorate::api::native_types::config::ChangesResult;
-use quorate::api::native_types::reach::ReachRequest;
 use quorate::domain::config::omissions::STAYS_ACTIVE;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::args::{RollbackArgs, RollbackSelector};
 use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
 use super::history::{StoredVersion, config_of};
-use super::{explain_note, omissions};
+use super::omissions;
 use crate::cli::applications::reach::stored_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::redelivery;
-use crate::client::ApiResponse;
+use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::report::{
+    DryRunText, Submitted, UndoOutput, add_json_fields,
+};
+use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::change_request::{ConfigChange, ConfigPublish};
 use crate::client::config_metadata::FileMetadata;
-use crate::client::resource_name::ResourceName;
-use crate::client::response::{ErrorDetails, Received, error_status, parse_response};
+use crate::client::response::ServerError;
+use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, plain_text, pluralize, print_error, row, table,
 };
-use crate::terminal::prompt::prompt_choice;
-
-const PATH: &str = "/quorate/v1/changes/rollback";
-
-/// The body of `POST /quorate/v1/changes/rollback`.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RollbackBody<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    history: Option<u64>,
-    force: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    note: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    emergency: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expected_revision: Option<u64>,
-}
-
-impl RollbackBody<'_> {
-    async fn send(mut self, ctx: &CommandContext) -> Result<ApiResponse> {
-        let response = ctx.server.post(PATH, &self).await?;
-        let message = ErrorDetails::parse(&response.body).into_message().unwrap_or_default();
-        if response.status != 400 || !message.starts_with("unknown field `expectedRevision`") {
-            return Ok(response);
-        }
-        print_error("warning: this server is too old to detect a change made during the rollback");
-        self.expected_revision = None;
-        ctx.server.post(PATH, &self).await
-    }
-}
 
 /// The explanation that an error gives when the server returns only some of a revision's history
 /// entries, or none.
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
+
+/// A planned rollback, as it is sent.
+struct RollbackRequest<'a> {
+    args: &'a RollbackArgs,
+    plan: &'a RollbackPlan,
+    /// The changes of a partial revert. The rollback route reverts only whole revisions.
+    partial: Vec<ConfigChange>,
+    /// The table of the changes, unless the question has shown it.
+    listing: String,
+}
+
+impl ChangePlan for RollbackRequest<'_> {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        let Self { args, plan, partial, .. } = self;
+        if plan.steps.is_empty() && plan.is_complete {
+            return Vec::new();
+        }
+        if !partial.is_empty() {
+            return vec![PlannedBatch::Configs(partial)];
+        }
+        let first = plan.steps.first();
+        let entry = first.map(|step| step.entry.id);
+        let body = match args.target() {
+            RollbackSelector::Revision(revision) => {
+                json!({"revision": revision, "force": args.force})
+            }
+            RollbackSelector::Entry(id) => json!({"history": id, "force": args.force}),
+            RollbackSelector::LastChange(_) => json!({"history": entry}),
+            RollbackSelector::Version { .. } if args.force => {
+                json!({"history": entry, "force": true})
+            }
+            // The server restores a version only with `force`, which turns its conflict check off.
+            RollbackSelector::Version { .. } => {
+                let current = first.and_then(|step| step.current.as_ref());
+                let revision = current.map_or(0, |current| current.revision);
+                json!({"history": entry, "force": true, "expectedRevision": revision})
+            }
+        };
+        let draft = |RollbackStep { entry, action, .. }: &RollbackStep| {
+            stored_draft(&entry.name, (*action != RollbackAction::Delete).then_some(entry.id))
+        };
+        let drafts = plan.steps.iter().filter(|_| plan.is_complete).map(draft).collect();
+        vec![PlannedBatch::Built { route: BuildingRoute::Rollback, body, drafts }]
+    }
+
+    fn preamble(&self) -> &str {
+        &self.listing
+    }
+
+    async fn refresh(&mut self, ctx: &CommandContext) -> Result<()> {
+        ensure!(
+            RollbackPlan::build(ctx, self.args).await? == *self.plan,
+            "canceled: a configuration changed while waiting for confirmation. Run the \
+             command again to see the new plan"
+        );
+        Ok(())
+    }
+}
+
+/// The redelivery of the content that a revision has restored.
+struct RedeliveryPlan(u64);
+
+impl ChangePlan for RedeliveryPlan {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        let body = json!({"redeliver": self.0});
+        vec![PlannedBatch::Built { route: BuildingRoute::Rollback, body, drafts: Vec::new() }]
+    }
+}
 
 impl RollbackArgs {
     /// Warns that `config rollback --revision N` does not return to revision N.
@@ -73,64 +111,126 @@ impl RollbackArgs {
         if let RollbackSelector::Revision(revision) = self.target() {
             print_error(&format!(
                 "warning: this undoes revision {revision}, like `config revert --revision \
-                 {revision}`. To return to it, use `config rollback NAME --to-revision {revision}`"
+                 {revision}`. To return to it, use `config revert NAME --to-revision {revision}`"
             ));
         }
     }
 
-    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+    pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         if let Some(revision) = self.redeliver {
-            let body = json!({"redeliver": revision, "note": ctx.note, "emergency": ctx.emergency});
-            let result: Received<ChangesResult> = ctx.server.post_json(PATH, &body).await?;
-            let text = format!("redelivered at revision {}\n", plain_text(&result.revision));
-            return Ok(ctx.format_result(&result, text));
+            return self.redeliver(ctx, revision).await;
         }
-        let should_prompt = !self.yes && !self.dry_run && std::io::stdin().is_terminal();
+        let asks = Question::is_asked(self.yes, self.dry_run);
         let plan = RollbackPlan::build(ctx, &self).await?;
-        self.check(ctx, &plan, should_prompt)?;
-        let mut result = Received::from(ChangesResult::default());
-        let summary = if plan.steps.is_empty() && plan.is_complete {
-            if let RollbackSelector::Version { name, .. } = self.target() {
-                let name = ctx.name(name)?;
-                OpenRollouts::for_config(ctx, &name).await?.check(&BTreeSet::new())?;
-                omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |other| *other == name).await?);
+        self.check(ctx, &plan, asks)?;
+        let mut submission = Submission {
+            flags: (&self.approval).into(),
+            is_dry_run: self.dry_run,
+            ..Submission::default()
+        };
+        let mut names: BTreeSet<_> = plan.steps.iter().map(|it| config_of(&it.entry)).collect();
+        if let (RollbackSelector::Version { name, .. }, true) = (self.target(), names.is_empty()) {
+            let name = ctx.name(name)?;
+            submission.open = OpenRollouts::for_config(ctx, &name).await?;
+            names.insert(name);
+        }
+        if !names.is_empty() {
+            omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |name| names.contains(name)).await?);
+        }
+        let preview = if asks || self.dry_run { preview(ctx, &plan).await? } else { String::new() };
+        let count = pluralize(plan.steps.len(), "configuration");
+        submission.question =
+            asks.then(|| Question::yes_or_no(preview.clone(), format!("change {count}")));
+        let mut partial = Vec::new();
+        for step in plan.steps.iter().filter(|_| !plan.skipped.is_empty()) {
+            partial.push(change(ctx, step).await?);
+        }
+        let listing = if asks { String::new() } else { listing(&plan) };
+        let mut request = RollbackRequest { args: &self, plan: &plan, partial, listing };
+        let submitted = submit(ctx, &mut request, submission).await;
+        let output = match submitted.map_err(|error| self.explain(&plan, error))? {
+            Submitted::Requested(requested) => requested.output,
+            Submitted::Unchanged => {
+                let text = format!("nothing to do: the content already matches {}\n", plan.subject);
+                ctx.format_result(&ChangesResult::default(), text).into()
             }
-            format!("nothing to do: the content already matches {}", plan.subject)
-        } else if self.dry_run {
-            check_locks(ctx, &plan).await?;
-            warn_about_grays(ctx, &plan).await?;
-            let draft = |RollbackStep { entry, action, .. }: &RollbackStep| {
-                stored_draft(&entry.name, (*action != RollbackAction::Delete).then_some(entry.id))
-            };
-            ctx.note_reach(ReachRequest::Drafts(plan.steps.iter().map(draft).collect())).await;
-            let count = pluralize(plan.steps.len(), "configuration");
-            format!("{}dry run: {count} would change", preview(ctx, &plan).await?)
-        } else {
-            warn_about_grays(ctx, &plan).await?;
-            if should_prompt {
-                self.confirm(ctx, &plan).await?;
+            Submitted::Rehearsed(verdict) => {
+                let text = DryRunText {
+                    preview: &preview,
+                    noun: "change",
+                    effect: &format!("{count} would change"),
+                    changes: plan.steps.len(),
+                    json: json!(ChangesResult::default()),
+                };
+                verdict.output(ctx, text)
             }
-            result = self.commit(ctx, &plan).await?;
-            omissions::warn(&result.omissions);
-            ctx.note_written(result.revision, false).await;
-            if !result.restart_addresses.is_empty() {
-                let clients = escape_control_chars(&result.restart_addresses.join(", "));
-                let advice = redelivery::advice(result.redelivery);
-                let text = format!("These clients may need a restart: {clients}.\n{advice}");
-                print_error(text.trim_end());
+            Submitted::Written(written) => {
+                let result = written.result();
+                let text = request.listing + &self.summarize(ctx, &plan, &result);
+                ctx.format_result(&result, text).into()
             }
-            let verb = if self.restores() { "rolled back to" } else { "reverted" };
-            let listed = if should_prompt { String::new() } else { listing(&plan) };
-            let revision = plain_text(&result.revision);
-            format!("{listed}{verb} {}; the new revision is {revision}", plan.subject)
         };
         let step = |step: &RollbackStep| {
             json!({"name": config_of(&step.entry).to_string(), "action": step.action.as_str(),
                 "overwritesLaterChange": step.is_conflict})
         };
-        let result =
-            result.with_fields(json!({"plan": plan.steps.iter().map(step).collect::<Value>()}));
-        Ok(ctx.format_result(&result, format!("{summary}\n")))
+        add_json_fields(
+            ctx,
+            output,
+            json!({"plan": plan.steps.iter().map(step).collect::<Value>()}),
+        )
+    }
+
+    async fn redeliver(&self, ctx: &CommandContext, revision: u64) -> Result<CommandOutput> {
+        // Undoing a redelivery would only remove its newline, so the result omits the command.
+        let submission = Submission {
+            flags: (&self.approval).into(),
+            undo: UndoOutput::Result,
+            ..Submission::default()
+        };
+        let result = match submit(ctx, &mut RedeliveryPlan(revision), submission).await? {
+            Submitted::Requested(requested) => return Ok(requested.output),
+            Submitted::Written(written) => written.result(),
+            Submitted::Unchanged | Submitted::Rehearsed(_) => bail!("nothing was redelivered"),
+        };
+        let text = format!("redelivered at revision {}\n", plain_text(&result.revision));
+        Ok(ctx.format_result(&result, text).into())
+    }
+
+    /// Prints the warnings about a rollback that was made, and returns its last line.
+    fn summarize(
+        &self,
+        ctx: &CommandContext,
+        plan: &RollbackPlan,
+        result: &ChangesResult,
+    ) -> String {
+        if !plan.is_complete {
+            print_error("warning: the command also changed configurations that you cannot read");
+        }
+        omissions::warn(&result.omissions);
+        if !result.restart_addresses.is_empty() {
+            let clients = escape_control_chars(&result.restart_addresses.join(", "));
+            let advice = redelivery::advice(ctx, result.redelivery);
+            let text = format!("These clients may need a restart: {clients}.\n{advice}");
+            print_error(text.trim_end());
+        }
+        let verb = if self.restores() { "rolled back to" } else { "reverted" };
+        format!("{verb} {}; the new revision is {}\n", plan.subject, plain_text(&result.revision))
+    }
+
+    /// Replaces the errors of the rollback route that name its fields instead of this command's flags.
+    fn explain(&self, plan: &RollbackPlan, error: anyhow::Error) -> anyhow::Error {
+        let Some(ServerError { status, code, change, .. }) = ServerError::of(&error) else {
+            return error;
+        };
+        let is_changed = matches!(code.as_str(), "conflict" | "already_exists" | "not_found" | "");
+        match status {
+            404 => anyhow!(not_found(&plan.subject)),
+            409 if is_changed && change.is_some() => {
+                anyhow!(self.conflict(&plan.subject, "a configuration"))
+            }
+            _ => error,
+        }
     }
 
     /// Returns true if the rollback publishes the content stored in a history entry instead of
@@ -184,80 +284,6 @@ impl RollbackArgs {
         let verb = if self.restores() { "roll back to" } else { "revert" };
         format!("cannot {verb} {subject}: {changed} changed afterward. {advice}")
     }
-
-    /// Shows the plan, asks for confirmation, and checks that the plan is still current.
-    async fn confirm(&self, ctx: &CommandContext, plan: &RollbackPlan) -> Result<()> {
-        let text = preview(ctx, plan).await?;
-        std::io::stderr().write_all(text.as_bytes()).context("cannot show the rollback plan")?;
-        let question = format!("Change {}? [y/N]", pluralize(plan.steps.len(), "configuration"));
-        let reply = prompt_choice(&question, "ny")?;
-        ensure!(reply == 'y', "canceled; nothing was changed");
-        ensure!(
-            RollbackPlan::build(ctx, self).await? == *plan,
-            "canceled: a configuration changed while waiting for confirmation. Run the \
-             command again to see the new plan"
-        );
-        Ok(())
-    }
-
-    async fn commit(
-        &self,
-        ctx: &CommandContext,
-        plan: &RollbackPlan,
-    ) -> Result<Received<ChangesResult>> {
-        // The rollback route reverts whole revisions. To revert only some of a revision's changes,
-        // send them as an ordinary atomic change.
-        if !plan.skipped.is_empty() {
-            let mut changes = Vec::with_capacity(plan.steps.len());
-            for step in &plan.steps {
-                changes.push(change(ctx, step).await?);
-            }
-            return ctx.commit_changes(&changes, false).await;
-        }
-        let (note, emergency) = (ctx.note.as_deref(), ctx.emergency.as_deref());
-        let (revision, history, force) = match self.target() {
-            RollbackSelector::Revision(revision) => (Some(revision), None, self.force),
-            RollbackSelector::Entry(id) => (None, Some(id), self.force),
-            RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
-                (None, plan.steps.first().map(|step| step.entry.id), self.restores())
-            }
-        };
-        // The server restores a version only with `force`, which turns its conflict check off.
-        let is_checked = matches!(self.target(), RollbackSelector::Version { .. }) && !self.force;
-        let current = plan.steps.first().and_then(|step| step.current.as_ref());
-        let expected_revision = is_checked.then(|| current.map_or(0, |current| current.revision));
-        let request = RollbackBody { revision, history, force, note, emergency, expected_revision };
-        let response = request.send(ctx).await?;
-        let result = parse_response(&response).map_err(anyhow::Error::from).map_err(|error| {
-            match error_status(&error) {
-                Some(404) => anyhow!(not_found(&plan.subject)),
-                Some(409) if !response.is_blocked() => {
-                    anyhow!(self.conflict(&plan.subject, "a configuration"))
-                }
-                _ => explain_note(error),
-            }
-        })?;
-        if !plan.is_complete {
-            print_error("warning: the command also changed configurations that you cannot read");
-        }
-        Ok(result)
-    }
-}
-
-/// Fails if a rollout has locked a configuration, as the server would.
-async fn check_locks(ctx: &CommandContext, plan: &RollbackPlan) -> Result<()> {
-    let open = OpenRollouts::load_local(ctx).await?;
-    let lock = plan.steps.iter().find_map(|step| open.lock_on(&config_of(&step.entry)));
-    lock.map_or(Ok(()), |reason| Err(anyhow!("the server would reject {reason}")))
-}
-
-async fn warn_about_grays(ctx: &CommandContext, plan: &RollbackPlan) -> Result<()> {
-    let names: BTreeSet<ResourceName> =
-        plan.steps.iter().map(|step| config_of(&step.entry)).collect();
-    if !names.is_empty() {
-        omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |name| names.contains(name)).await?);
-    }
-    Ok(())
 }
 
 fn not_found(subject: &str) -> String {

@@ -2,6 +2,7 @@
 //! and the server.
 
 mod apply;
+mod apply_plan;
 pub(in crate::cli) mod args;
 mod content;
 mod directory;
@@ -38,11 +39,11 @@ impl ApiCommand for ApplyArgs {
 
 impl ImportArgs {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { path, format, prefix, overwrite, skip_invalid, common } = self;
+        let Self { path, format, prefix, overwrite, skip_invalid, approval, common } = self;
         let names =
             DefaultNames { prefix: prefix.unwrap_or_default(), group: ctx.group_flag.clone() };
         let mode = ApplyMode::Import { format, overwrite, skip_invalid };
-        let rollout = RolloutFlags::default();
+        let rollout = RolloutFlags::from(&approval);
         ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
     }
 }

@@ -123,7 +123,7 @@ impl DoctorArgs {
             }
             response => response?,
         };
-        let text = ctx.format_result(&report, report.format(&flags.connection.to_shell_words()));
+        let text = ctx.format_result(&report, report.format(&ctx.connection_words));
         Ok(CommandOutput { text, is_success: report.problems.is_empty() && report.is_complete() })
     }
 }

@@ -59,10 +59,8 @@ impl OpenRollouts {
         self
     }
 
-    /// Drops the changes of one rollout.
-    pub(in crate::cli) fn without(mut self, id: u64) -> Self {
-        self.rows.retain(|row| row.rollout != id);
-        self
+    pub(super) fn first_change_of(&self, id: u64) -> Option<&OpenChangeRow> {
+        self.rows.iter().find(|row| row.rollout == id)
     }
 
     pub(in crate::cli) fn ids(&self) -> BTreeSet<u64> {
@@ -77,23 +75,21 @@ impl OpenRollouts {
             .collect()
     }
 
-    /// Returns the reason the server would reject a write to a configuration that a rollout has locked.
-    pub(in crate::cli) fn lock_on(&self, name: &ResourceName) -> Option<String> {
-        let is_lock = |row: &&OpenChangeRow| {
-            row.state.is_active()
-                && row.operation != PlannedOperation::Remove
-                && row.name.parts() == name.parts()
-        };
-        let id = self.rows.iter().find(is_lock)?.rollout;
-        Some(format!(
-            "{name}: locked by rollout {id}; wait for it to end, or run `quorate rollout abort {id}`"
-        ))
+    /// Returns the ID of the rollout that has locked a configuration.
+    pub(super) fn lock_on(&self, name: &ResourceName) -> Option<u64> {
+        let is_lock =
+            |row: &&OpenChangeRow| row.state.is_active() && row.name.parts() == name.parts();
+        Some(self.rows.iter().find(is_lock)?.rollout)
     }
 
     /// Fails if a rollout would go on regardless of a write to the configurations in `changed`. The
     /// server deals with the other rollouts: it attaches to one or rejects the write, or the write
     /// makes a pending one end as conflicted.
-    pub(in crate::cli) fn check(&self, changed: &BTreeSet<ResourceName>) -> Result<()> {
+    pub(super) fn check(
+        &self,
+        ctx: &CommandContext,
+        changed: &BTreeSet<ResourceName>,
+    ) -> Result<()> {
         let is_changed = |row: &&OpenChangeRow| changed.contains(&ResourceName::from(&row.name));
         let affected: BTreeSet<_> =
             self.rows.iter().filter(is_changed).map(|it| it.rollout).collect();
@@ -102,26 +98,17 @@ impl OpenRollouts {
         };
         bail!(
             "rollout {id} ({}) has another change to {}, so the configuration may not stay as \
-             requested. Nothing was changed. Wait for the rollout to end, or abort it with `quorate \
-             rollout abort {id}` or --abort-rollouts",
+             requested. Nothing was changed. Wait for the rollout to end, or abort it with `{}` or \
+             --abort-rollouts",
             row.state,
             ResourceName::from(&row.name),
+            ctx.command(&format!("rollout abort {}", row.rollout)),
             id = row.rollout
         )
     }
 
-    /// Aborts the rollouts, or in a dry run lists them. Returns whether the configurations may have
-    /// changed, because a rollback deletes the ones that its rollout created.
-    pub(in crate::cli) async fn abort(
-        &self,
-        ctx: &CommandContext,
-        is_dry_run: bool,
-    ) -> Result<bool> {
-        for id in self.ids() {
-            if is_dry_run {
-                print_error(&format!("dry run: rollout {id} would be aborted"));
-                continue;
-            }
+    pub(super) async fn abort(ctx: &CommandContext, ids: &BTreeSet<u64>) -> Result<()> {
+        for id in ids {
             let body = json!({"reason": ctx.note.as_deref().unwrap_or("--abort-rollouts")});
             let path = format!("/quorate/v1/rollouts/{id}/abort");
             let response = ctx.server.post(&path, &body).await?;
@@ -132,6 +119,6 @@ impl OpenRollouts {
             check_response(&response).with_context(|| format!("cannot abort rollout {id}"))?;
             print_error(&format!("aborted rollout {id}"));
         }
-        Ok(!is_dry_run && !self.rows.is_empty())
+        Ok(())
     }
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::cli::context::CommandContext;
 use crate::client::change_request::ConfigChange;
+use crate::client::resource_name::ResourceName;
 use crate::terminal::output::print_error;
 
 impl CommandContext {
@@ -25,7 +26,8 @@ impl CommandContext {
         let publishes =
             changes.iter().filter(|it| !it.publishes_policy()).filter_map(ConfigChange::as_publish);
         for rules in publishes.filter(|it| it.name.group == POLICY_GROUP) {
-            let outcome = self.dry_run(rules).await.ok().flatten().unwrap_or_default();
+            let name = ResourceName::from(&rules.name);
+            let outcome = self.server.predict_publish(&name, Some(rules)).await.unwrap_or_default();
             for warning in outcome.warnings.iter().filter(|it| it.code == "unmatched_rule") {
                 print_error(&format!(
                     "warning: {}: {}",

@@ -1,10 +1,10 @@
 //! `quorate rollout`: lists, shows, follows and controls rollouts.
 
 pub(in crate::cli) mod args;
-mod format;
+pub(super) mod format;
 mod probe;
-mod submit;
-mod wait;
+mod strategy;
+pub(super) mod wait;
 
 use anyhow::Result;
 use quorate::api::native_types::reach::ReachRequest;
@@ -73,7 +73,7 @@ impl ApiCommand for RolloutCommand {
             ctx.note_change(ReachRequest::Rollout(id), false).await;
         }
         let done = if action == RolloutAction::Approve { "approved; " } else { "" };
-        let advice = redelivery::advice(rollout.redelivery);
+        let advice = redelivery::advice(ctx, rollout.redelivery);
         let text = format!("{done}rollout {id} {}\n{advice}", format::status(&rollout));
         Ok(ctx.format_result(&rollout, text).into())
     }
@@ -92,7 +92,7 @@ async fn list(ctx: &CommandContext, args: RolloutListArgs) -> Result<String> {
             };
             row([
                 it.id.to_string(),
-                it.state.to_string(),
+                if it.reverted.is_some() { "reverted".to_owned() } else { it.state.to_string() },
                 format::position(it),
                 approvals,
                 format::subject(it),
@@ -110,7 +110,7 @@ async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String
     if !rollout.state.has_ended() {
         ctx.note_change(ReachRequest::Rollout(id), false).await;
     }
-    let mut text = format::details(&rollout);
+    let mut text = format::details(ctx, &rollout);
     for change in &rollout.changes {
         let (operation, name) =
             (plain_text(&change.change.operation), format::config_name(&rollout, change));

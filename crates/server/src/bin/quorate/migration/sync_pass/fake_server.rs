@@ -240,6 +240,7 @@ impl NacosTransport for FakeConnection {
                 status,
                 revision: None,
                 error_code: None,
+                error_details: None,
                 denied: None,
                 body: body.to_string().into(),
             })

@@ -2,13 +2,14 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::{ChangesResult, HistoryOperation, HistoryRow};
-use quorate::api::native_types::reach::ReachRequest;
 use serde_json::json;
 
 use super::args::GrayPromoteArgs;
 use super::{Releases, readable_content, stop};
-use crate::cli::applications::reach::text_draft;
 use crate::cli::config::history;
+use crate::cli::safe_changes::submit::plan::AtomicPlan;
+use crate::cli::safe_changes::submit::report::{DryRunText, Submitted, Verdict};
+use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
@@ -16,6 +17,9 @@ use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{print, print_error};
+
+const APPROVAL_ADVICE: &str = "a promotion cannot wait for a rollout, so publish the release's content \
+    with `config publish --request-approval`, or have an administrator pass --emergency";
 
 /// How the formal content compares with the content that it had when a gray release started.
 enum FormalContent {
@@ -78,23 +82,36 @@ impl Releases<'_> {
         } else {
             self.refusal(name, &release_name, &live).await?
         };
-        if args.dry_run {
-            ctx.note_reach(ReachRequest::Drafts(vec![text_draft(&name.into(), content, "")])).await;
-        }
+        let mut diff = String::new();
         if args.dry_run || refusal.is_some() {
             let title = name.to_string();
             let before = live.side(name, &title);
-            let diff = ctx.local_diff(before, before.with(&release_name, Some(content))).await?;
-            return self.report_unpromoted(args, &release_name, &diff, refusal);
+            diff = ctx.local_diff(before, before.with(&release_name, Some(content))).await?;
+        }
+        if let Some(reason) = refusal {
+            return self.report_refusal(args, &diff, reason);
         }
         let metadata = FileMetadata {
             encrypted_data_key: Some(release.encrypted_data_key.clone()),
             ..FileMetadata::default()
         };
-        let result = if is_up_to_date(content, &metadata, &live) {
-            Received::from(ChangesResult::default())
-        } else {
-            ctx.commit_changes(&[publish(name, content, &metadata, &live).into()], false).await?
+        let is_published = is_up_to_date(content, &metadata, &live);
+        // Stopping the release needs what a publish needs, so a dry run always checks the publish.
+        let change = publish(name, content, &metadata, &live);
+        let mut plan = AtomicPlan::single(change, is_published && !args.dry_run);
+        let submission = Submission {
+            is_dry_run: args.dry_run,
+            approval_advice: Some(APPROVAL_ADVICE.to_owned()),
+            ..Submission::default()
+        };
+        let result = match submit(ctx, &mut plan, submission).await? {
+            Submitted::Rehearsed(verdict) => {
+                return Ok(self.report_dry_run(verdict, is_published, &release_name, &diff));
+            }
+            Submitted::Written(written) => written.result(),
+            Submitted::Unchanged | Submitted::Requested(_) => {
+                Received::from(ChangesResult::default())
+            }
         };
         let stopped = async {
             let now = self.find(name, selector).await?;
@@ -102,11 +119,13 @@ impl Releases<'_> {
             stop(ctx, name, &release.rule).await
         };
         stopped.await.with_context(|| {
-            format!(
-                "published {name} to all clients, but could not stop gray release {release_name}"
-            )
+            let failure = format!("could not stop gray release {release_name}");
+            if is_published {
+                failure
+            } else {
+                format!("published {name} to all clients, but {failure}")
+            }
         })?;
-        ctx.note_written(result.revision, false).await;
         let at = match result.revision {
             None => "; the regular version already had its content".to_owned(),
             Some(revision) => format!(" at revision {revision}"),
@@ -140,19 +159,37 @@ impl Releases<'_> {
         })
     }
 
-    /// Shows the diff of a dry run or of a refused promotion.
-    fn report_unpromoted(
+    fn report_dry_run(
         &self,
-        args: &GrayPromoteArgs,
+        mut verdict: Verdict,
+        is_published: bool,
         release: &str,
         diff: &str,
-        refusal: Option<String>,
+    ) -> CommandOutput {
+        if is_published {
+            // The real command would not send the content.
+            let is_about_content =
+                |code: &str| matches!(code, "invalid_content" | "quota_exceeded");
+            verdict.refusals.retain(|it| !is_about_content(&it.error.code));
+        }
+        let text = DryRunText {
+            preview: diff,
+            noun: "promotion",
+            effect: &format!("gray release {release} would be promoted"),
+            changes: 1,
+            json: json!({"difference": diff}),
+        };
+        verdict.output(self.ctx, text)
+    }
+
+    /// Shows the diff of a promotion that would revert a later change.
+    fn report_refusal(
+        &self,
+        args: &GrayPromoteArgs,
+        diff: &str,
+        reason: String,
     ) -> Result<CommandOutput> {
         let ctx = self.ctx;
-        let Some(reason) = refusal else {
-            let message = format!("{diff}dry run: gray release {release} would be promoted\n");
-            return Ok(ctx.format_result(&json!({"difference": diff}), message).into());
-        };
         if !args.dry_run {
             if !ctx.is_json {
                 print(diff);

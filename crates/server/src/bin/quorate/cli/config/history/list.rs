@@ -1,7 +1,7 @@
 //! `quorate config history`: lists changes and the keys that they touched.
 
 use anyhow::{Result, bail, ensure};
-use quorate::api::native_types::config::{HistoryList, HistoryRow};
+use quorate::api::native_types::config::{HistoryList, HistoryRollout, HistoryRow};
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
 use quorate::domain::config::key_history::{
@@ -19,8 +19,9 @@ use crate::terminal::output::{
 
 /// Maximum number of keys in a row of the table.
 const MAX_LISTED_KEYS: usize = 3;
-/// The index of the column that is left out if no row has keys.
+/// The indexes of the columns that are left out if no row has a value for them.
 const KEYS_COLUMN: usize = 7;
+const ROLLOUT_COLUMN: usize = 8;
 
 pub(in crate::cli::config) async fn changes(
     ctx: &CommandContext,
@@ -41,7 +42,7 @@ pub(in crate::cli::config) async fn changes(
     }
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines = vec![row([
-            "ID", "REVISION", "TIME", "BY", "ADDRESS", "CHANGE", "NAME", "KEYS", "NOTE",
+            "ID", "REVISION", "TIME", "BY", "ADDRESS", "CHANGE", "NAME", "KEYS", "ROLLOUT", "NOTE",
         ])];
         lines.extend(rows.iter().map(|it| {
             let gray = it.gray_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
@@ -54,9 +55,13 @@ pub(in crate::cli::config) async fn changes(
                 plain_text(&it.operation),
                 format!("{}{gray}", config_of(it)),
                 it.touched.as_ref().map(summary).unwrap_or_default(),
+                it.rollout.as_ref().map(describe_rollout).unwrap_or_default(),
                 it.note.clone().unwrap_or_default(),
             ])
         }));
+        if rows.iter().all(|it| it.rollout.is_none()) {
+            lines.iter_mut().for_each(|it| drop(it.remove(ROLLOUT_COLUMN)));
+        }
         if rows.iter().all(|it| it.touched.is_none()) {
             lines.iter_mut().for_each(|it| drop(it.remove(KEYS_COLUMN)));
         }
@@ -127,6 +132,13 @@ fn note_start(OldestChange { revision, time, is_creation }: OldestChange) {
 
 fn cell(text: Option<&str>) -> String {
     or_dash(text.unwrap_or_default()).to_owned()
+}
+
+fn describe_rollout(HistoryRollout { id, approvers }: &HistoryRollout) -> String {
+    if approvers.is_empty() {
+        return id.to_string();
+    }
+    format!("{id}, approved by {}", approvers.join(", "))
 }
 
 fn summary(touched: &TouchedKeys) -> String {

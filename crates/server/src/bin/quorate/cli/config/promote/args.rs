@@ -101,8 +101,8 @@ pub(crate) struct PromoteKeysArgs {
 impl PromoteKeysArgs {
     /// Returns the flags that select keys, for a suggested command.
     pub(super) fn selection_flags(&self) -> String {
-        let keys = self.keys.iter().map(|it| format!(" --key {}", shell::quote(it)));
-        let excluded = self.exclude.iter().map(|it| format!(" --exclude {}", shell::quote(it)));
+        let keys = self.keys.iter().map(|it| format!(" {}", shell::option("--key", it)));
+        let excluded = self.exclude.iter().map(|it| format!(" {}", shell::option("--exclude", it)));
         let switches = [
             (self.all, " --all"),
             (self.include_secrets, " --include-secrets"),

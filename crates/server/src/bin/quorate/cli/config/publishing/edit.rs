@@ -1,4 +1,4 @@
-//! Opens the content of a configuration in the user's editor.
+//! `quorate config edit`: opens a configuration in the user's editor, and publishes the result.
 
 use std::fmt::Display;
 use std::fs::{self, DirBuilder};
@@ -6,39 +6,45 @@ use std::io::IsTerminal;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::slice;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use quorate::auth::credentials::tokens::random_id;
+use quorate::codec::shell;
 
+use super::{report, unchanged};
 use crate::cli::config::diff::{DiffSide, unified_diff};
-use crate::cli::context::CommandContext;
+use crate::cli::context::{CommandContext, namespace_check};
+use crate::cli::safe_changes::rollout::args::ApprovalFlag;
+use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::{NotConfirmed, Question, Submission, submit};
+use crate::client::change_request::{ConfigChange, publish};
+use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
+use crate::client::response::ServerError;
+use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{print, print_error};
 use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
 
 /// The edited content, in a temporary directory that only the user can read.
-pub(super) struct EditBuffer {
+struct EditBuffer {
     directory: PathBuf,
     file: PathBuf,
     content: String,
 }
 
 impl EditBuffer {
-    pub(super) fn content(&self) -> &str {
-        &self.content
-    }
-
     /// Deletes the temporary directory.
-    pub(super) fn remove(&self) {
+    fn remove(&self) {
         if let Err(error) = fs::remove_dir_all(&self.directory) {
             print_error(&format!("warning: cannot delete {}: {error}", self.directory.display()));
         }
     }
 
     /// Appends the path of the draft to an error message, so that the edit is not lost.
-    pub(super) fn with_saved_path(&self, reason: impl Display) -> anyhow::Error {
+    fn with_saved_path(&self, reason: impl Display) -> anyhow::Error {
         anyhow!("{reason:#}; your edit is saved in {}", self.file.display())
     }
 
@@ -85,14 +91,47 @@ impl EditBuffer {
     }
 }
 
-/// Opens the editor until the user accepts or rejects the result. Returns `None` if the content is
-/// unchanged or rejected.
-pub(super) async fn edit(
+/// The publish of edited content.
+struct EditPlan<'a> {
+    name: &'a ResourceName,
+    /// The configuration as it was when the editor opened.
+    original: &'a CurrentConfig,
+    content: &'a str,
+    change: ConfigChange,
+}
+
+impl ChangePlan for EditPlan<'_> {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        vec![PlannedBatch::Configs(slice::from_ref(&self.change))]
+    }
+
+    /// Keeps a concurrent change to the metadata. If the content has changed, the publish keeps the
+    /// original MD5, so that the server reports a conflict.
+    async fn refresh(&mut self, ctx: &CommandContext) -> Result<()> {
+        let latest = ctx.fetch_latest(self.name).await?;
+        if latest.reported_md5 == self.original.reported_md5 {
+            self.change =
+                publish(self.name, self.content, &FileMetadata::default(), &latest).into();
+        }
+        Ok(())
+    }
+}
+
+/// Opens the editor until the user accepts or rejects the result.
+pub(in crate::cli::config) async fn run(
     ctx: &CommandContext,
     name: &ResourceName,
-    current: &CurrentConfig,
     is_confirmed: bool,
-) -> Result<Option<EditBuffer>> {
+    approval: &ApprovalFlag,
+) -> Result<CommandOutput> {
+    let current = ctx.fetch_latest(name).await?;
+    current.check_keeps_data_key(name, None)?;
+    namespace_check::warn(ctx).await;
+    if current.content().is_some() {
+        ctx.audit_reveal(name).await?;
+    } else {
+        namespace_check::warn_about_group(ctx, name).await;
+    }
     if !is_confirmed && !std::io::stdin().is_terminal() {
         bail!("cannot ask for confirmation: standard input is not a terminal. Pass --yes");
     }
@@ -102,30 +141,66 @@ pub(super) async fn edit(
         draft.run_editor(before)?;
         if draft.content == before {
             draft.remove();
-            return Ok(None);
+            return Ok(unchanged(ctx, name).into());
         }
-        let content_type = current.type_to_send(name);
-        let checked = ctx.warn_about_content(name, content_type, &draft.content).await;
-        let is_clean = !checked.map_err(|reason| draft.with_saved_path(reason))?;
-        if is_confirmed {
-            return Ok(Some(draft));
-        }
-        print(&unified_diff(
-            DiffSide::new(&name.to_string(), before),
-            DiffSide::new("edited", &draft.content),
-        ));
-        let (question, allowed) = if is_clean {
-            ("Publish? [Y]es, [n]o, [e]dit again:", "yne")
-        } else {
-            ("Publish despite the warning? [E]dit again, [y]es, [n]o:", "eyn")
-        };
-        match prompt_choice(question, allowed).map_err(|reason| draft.with_saved_path(reason))? {
-            'y' => return Ok(Some(draft)),
-            'e' => {}
-            _ => {
-                print_error(&draft.with_saved_path("nothing was published").to_string());
-                return Ok(None);
+        let error = match publish_draft(ctx, name, &current, &draft, is_confirmed, approval).await {
+            Ok(output) => {
+                draft.remove();
+                return Ok(output);
             }
+            Err(error) => error,
+        };
+        match error.downcast_ref() {
+            Some(NotConfirmed { reply: 'e' }) => {}
+            Some(NotConfirmed { .. }) => {
+                print_error(&draft.with_saved_path("nothing was published").to_string());
+                return Ok(unchanged(ctx, name).into());
+            }
+            None if !is_confirmed && wants_to_correct(&error) => {}
+            None => return Err(draft.with_saved_path(error)),
         }
     }
+}
+
+/// Returns whether the content failed validation, and the user chooses to edit it again.
+fn wants_to_correct(error: &anyhow::Error) -> bool {
+    if ServerError::of(error).is_none_or(|it| it.code != "invalid_content") {
+        return false;
+    }
+    print_error(&format!("{error:#}"));
+    prompt_choice("[E]dit again, or [q]uit:", "eq").is_ok_and(|reply| reply == 'e')
+}
+
+async fn publish_draft(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    original: &CurrentConfig,
+    draft: &EditBuffer,
+    is_confirmed: bool,
+    approval: &ApprovalFlag,
+) -> Result<CommandOutput> {
+    let content = &draft.content;
+    let has_warning = ctx.warn_about_content(name, original.type_to_send(name), content).await?;
+    let question = (!is_confirmed).then(|| {
+        let title = name.to_string();
+        let before = DiffSide::new(&title, original.content().unwrap_or_default());
+        print(&unified_diff(before, DiffSide::new("edited", content)));
+        let (action, replies, letters) = if has_warning {
+            ("publish despite the warning", "[E]dit again, [y]es, [n]o:", "eyn")
+        } else {
+            ("publish", "[Y]es, [n]o, [e]dit again:", "yne")
+        };
+        Question { preview: String::new(), action: action.to_owned(), replies, letters }
+    });
+    let change = publish(name, content, &FileMetadata::default(), original).into();
+    let mut plan = EditPlan { name, original, content, change };
+    plan.refresh(ctx).await?;
+    // Repeating the command would start again from the stored content.
+    let file = shell::quote(&draft.file.to_string_lossy());
+    let request = format!("config publish {} {file} --request-approval", name.to_shell_words());
+    let approval_advice = Some(format!("request it with `{}`", ctx.command(&request)));
+    let submission =
+        Submission { flags: approval.into(), question, approval_advice, ..Submission::default() };
+    let submitted = submit(ctx, &mut plan, submission).await?;
+    report(ctx, name, slice::from_ref(&plan.change), submitted, "").await
 }

@@ -9,6 +9,7 @@ use crate::cli::args::data::NoteFlag;
 use crate::cli::args::key_file::KeyFileArgs;
 use crate::cli::args::time_arg;
 use crate::cli::operations::backup::source::StorageArgs;
+use crate::cli::safe_changes::rollout::args::REQUEST_APPROVAL_HELP;
 
 #[derive(Debug, Clone, Args)]
 #[command(
@@ -37,8 +38,7 @@ pub(crate) struct ConfigRestoreArgs {
     /// Show the changes without making them
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Submit the changes as a rollout, for a namespace whose policy requires approval
-    #[arg(long, conflicts_with_all = ["all", "emergency"])]
+    #[arg(long, help = REQUEST_APPROVAL_HELP, conflicts_with_all = ["all", "emergency"])]
     pub(super) request_approval: bool,
     /// Abort the pending, running and paused rollouts that change these configurations
     #[arg(long)]

@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args};
 
 use crate::cli::args::data::NoteFlag;
 use crate::cli::config::args::content::OptionalConfigNameArg;
+use crate::cli::safe_changes::rollout::args::ApprovalFlag;
 
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("target").args(["name", "id", "revision", "redeliver"]).required(true))]
@@ -16,7 +17,7 @@ pub(in crate::cli) struct RollbackArgs {
     /// Undo the changes made by revision N, deleting the configurations it created
     #[arg(long, value_name = "N")]
     revision: Option<u64>,
-    /// ID of a history entry
+    /// ID of the history entry to undo
     #[arg(long)]
     id: Option<u64>,
     /// Send the content that revision N restored again, with a newline appended, for clients whose
@@ -32,6 +33,8 @@ pub(in crate::cli) struct RollbackArgs {
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) approval: ApprovalFlag,
     #[command(flatten)]
     pub(in crate::cli) note: NoteFlag,
 }

@@ -11,28 +11,29 @@ use quorate::codec::form::encoded;
 use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::kind::{BulkOperation, ConfigKind};
 use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
-use quorate::domain::config::omissions::{Omission, OmissionReason, STAYS_ACTIVE, mark_withdrawn};
-use serde::Serialize;
+use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
 
+use super::apply_plan::ApplyPlan;
 use super::args::TransferFlags;
 use super::content::content_for;
 use super::directory::{Folder, can_be_file};
 use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
-use crate::cli::config::diff::masked_diff::LocalSide;
 use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::report::{Refusal, Submitted, UndoOutput};
+use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{
-    ConfigChange, ConfigPublish, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches,
+    ConfigChange, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches, split_rollouts,
 };
-use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print_error};
+use crate::terminal::output::{pluralize, print_error};
 
 /// The procedure that `quorate apply` and `config import` share.
 pub(super) struct ConfigUpload {
@@ -54,152 +55,34 @@ pub(super) enum ApplyMode {
     Import { format: Option<FileFormat>, overwrite: bool, skip_invalid: bool },
 }
 
-/// The changes to make, and their description.
-#[derive(Default)]
-struct ApplyPlan {
-    changes: Vec<ConfigChange>,
-    /// The text output.
-    text: String,
-    /// The `--json` output: entries by outcome.
-    outcomes: BTreeMap<&'static str, Vec<String>>,
-    /// Whether a node failed to report its listeners. If so, listeners are not queried again,
-    /// because every query would wait for that node.
-    has_unreachable_node: bool,
-    omissions: Vec<Omission>,
-    /// The documents of the versions that the input removes from their version indexes.
-    unlisted: BTreeSet<ResourceName>,
+/// A plan, with what it takes to make it again.
+struct PlannedUpload<'a> {
+    upload: &'a ConfigUpload,
+    input: &'a TransferInput,
+    plan: ApplyPlan,
 }
 
-/// The `--json` output.
-#[derive(Serialize)]
-struct ApplyReport<'a> {
-    #[serde(flatten)]
-    outcomes: &'a BTreeMap<&'static str, Vec<String>>,
-    revisions: &'a [u64],
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    omissions: &'a [Omission],
-}
-
-impl ApplyPlan {
-    fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
-        self.text.extend([escape_control_chars(line).as_str(), "\n"]);
-        self.outcomes.entry(outcome).or_default().push(entry.to_string());
+impl ChangePlan for PlannedUpload<'_> {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        let changes = &self.plan.changes;
+        let batches = match self.upload.mode {
+            ApplyMode::Apply { .. } => split_batches(changes, true),
+            ApplyMode::Import { .. } if self.upload.rollout.is_requested() => {
+                split_rollouts(changes)
+            }
+            ApplyMode::Import { .. } => split_batches(changes, false),
+        };
+        batches.into_iter().map(PlannedBatch::Configs).collect()
     }
 
-    /// Records a change with its diff and the number of listening clients.
-    async fn record_diff(
-        &mut self,
-        ctx: &CommandContext,
-        name: &ResourceName,
-        live: &CurrentConfig,
-        after: Option<&ConfigPublish>,
-    ) -> Result<()> {
-        let mut clients = 0;
-        if !self.has_unreachable_node {
-            let response = ctx.listeners(name).await?;
-            clients = response.total;
-            self.has_unreachable_node = response.silent_nodes > 0;
-        }
-        let listeners = match clients {
-            0 => String::new(),
-            1 => " (1 listener)".to_owned(),
-            _ => format!(" ({clients} listeners)"),
-        };
-        let (sign, outcome) = match (live.content(), after) {
-            (_, None) => ('-', "removed"),
-            (None, Some(_)) => ('+', "created"),
-            (Some(_), Some(_)) => ('~', "changed"),
-        };
-        self.record(outcome, name, &format!("{sign} {name}{listeners}"));
-        let (content, content_type) = after.map(|it| (&*it.content, it.content_type())).unzip();
-        let after = LocalSide { name, label: "local", content, content_type };
-        self.text.push_str(&ctx.local_diff(live.side(name, "server"), after).await?);
+    fn preamble(&self) -> &str {
+        &self.plan.text
+    }
+
+    async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
+        self.plan = self.upload.plan(ctx, self.input).await?;
         Ok(())
     }
-
-    /// Plans the deletion of the configurations in `unmatched`, which have no file in the input.
-    async fn prune(
-        &mut self,
-        ctx: &CommandContext,
-        input: &TransferInput,
-        unmatched: BTreeMap<ResourceName, ConfigSummary>,
-    ) -> Result<()> {
-        let ignored: BTreeSet<_> =
-            input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
-        for (name, row) in unmatched {
-            let exclusion = if !row.is_readable() {
-                Some("you may see it only masked")
-            } else if !can_be_file(&name) {
-                Some("its name cannot be a file name, or is that of a system file")
-            } else {
-                row.kind()
-                    .exclusion(BulkOperation::Prune)
-                    .filter(|_| !self.unlisted.contains(&name))
-            };
-            if let Some(reason) = exclusion {
-                self.omissions.push(Omission::skipped(name.parts(), "pruned", reason));
-                continue;
-            }
-            // Keep the configuration if an ignored file has its name, because that file may just be
-            // misplaced.
-            if ignored.contains(name.name.as_str()) {
-                let line = format!("! {name} not deleted: an ignored file has the same name");
-                self.record("kept", &name, &line);
-                continue;
-            }
-            let live = ctx.fetch_current(&name).await?;
-            self.record_diff(ctx, &name, &live, None).await?;
-            self.changes.push(ConfigChange::remove(&name, row.md5));
-        }
-        Ok(())
-    }
-
-    /// Adds the omissions that the server reported for the batches, except those that the plan has and
-    /// those that a later batch resolves.
-    fn extend_omissions(&mut self, reported: Vec<Omission>) {
-        let publishes = self.changes.iter().filter_map(ConfigChange::as_publish);
-        let published: BTreeSet<_> = publishes.map(|publish| publish.name.parts()).collect();
-        self.omissions.extend(reported.into_iter().filter(|it| {
-            it.reason != OmissionReason::MissingDocument || !published.contains(&it.name())
-        }));
-        self.omissions.sort();
-        self.omissions.dedup();
-    }
-
-    fn report(&self, ctx: &CommandContext, revisions: &[u64]) -> CommandOutput {
-        omissions::warn(&self.omissions);
-        let rejected = self.outcomes.get("refused");
-        let is_success = rejected.is_none();
-        if ctx.is_json {
-            let report =
-                ApplyReport { outcomes: &self.outcomes, revisions, omissions: &self.omissions };
-            return CommandOutput { is_success, text: pretty_json(&report) };
-        }
-        let changes = pluralize(self.changes.len(), "change");
-        let summary = match (rejected, revisions) {
-            _ if self.changes.is_empty() => "no changes".to_owned(),
-            (Some(rejected), _) => escape_control_chars(&format!(
-                "the server would reject:\n  {}",
-                rejected.join("\n  ")
-            )),
-            (None, []) => format!("{changes} would be made"),
-            (None, [revision]) => format!(
-                "made {changes} at revision {revision}; to undo, run: quorate config revert \
-                 --revision {revision}"
-            ),
-            (None, _) => format!("made {changes} at revisions {}", joined(revisions)),
-        };
-        let warning = if self.has_unreachable_node {
-            "listener counts are incomplete because a node is unreachable\n"
-        } else {
-            ""
-        };
-        CommandOutput { is_success, text: format!("{}{warning}{summary}\n", self.text) }
-    }
-}
-
-fn joined(revisions: &[u64]) -> String {
-    revisions.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 impl ConfigUpload {
@@ -217,54 +100,53 @@ impl ConfigUpload {
         }
         let open = self.open_rollouts(ctx, &input).await?;
         let mut plan = self.plan(ctx, &input).await?;
-        if self.rollout.settle(ctx, open.clone(), &plan.changes, self.flags.dry_run).await? {
-            plan = self.plan(ctx, &input).await?;
-        }
-        let (count, is_atomic) = (plan.changes.len(), matches!(self.mode, ApplyMode::Apply { .. }));
+        let count = plan.changes.len();
+        let is_atomic = matches!(self.mode, ApplyMode::Apply { .. });
         ensure!(
             !is_atomic || count <= MAX_CHANGES,
             "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
              namespace at a time with --namespace, or use `quorate config import --overwrite`"
         );
-        if self.rollout.is_requested() && count > 0 {
-            if !self.flags.dry_run {
-                omissions::warn(&plan.omissions);
-                return self.submit(ctx, &input, &plan).await;
-            }
-            if let Some(reason) = self.rollout.rejection_reason(ctx, &plan.changes).await? {
-                plan.outcomes.entry("refused").or_default().push(reason);
-            }
+        let creates_rollout = self.rollout.is_requested() && !self.flags.dry_run && count > 0;
+        if creates_rollout {
+            omissions::warn(&plan.omissions);
         }
-        let (mut revisions, mut reported) = (Vec::new(), Vec::new());
-        if self.flags.dry_run {
-            ctx.warn_about_rules(&plan.changes).await;
-            ctx.note_planned(&plan.changes).await;
-            let is_direct = !self.rollout.is_requested() && !self.rollout.abort_rollouts;
-            let removals = plan.changes.iter().filter(|it| is_direct && it.as_publish().is_none());
-            for reason in removals.filter_map(|change| open.lock_on(&change.name())) {
-                plan.outcomes.entry("refused").or_default().push(reason);
+        let submission = Submission {
+            flags: self.rollout.clone(),
+            is_dry_run: self.flags.dry_run,
+            open,
+            undo: UndoOutput::Result,
+            ..Submission::default()
+        };
+        let mut planned = PlannedUpload { upload: &self, input: &input, plan };
+        let submitted = submit(ctx, &mut planned, submission).await;
+        plan = planned.plan;
+        let mut written = None;
+        match submitted {
+            Err(error) if creates_rollout && error_status(&error) == Some(409) => {
+                return self.report_if_done(ctx, &input).await?.ok_or(error);
             }
-        } else {
-            for batch in split_batches(&plan.changes, is_atomic) {
-                match ctx.commit_changes(batch, self.rollout.wait).await {
-                    Ok(result) => {
-                        if let Some(held_back) = publishing::held_back(&result) {
-                            print_error(&format!("warning: {held_back}"));
-                        }
-                        revisions.extend(result.revision);
-                        reported.extend_from_slice(&result.omissions);
-                    }
-                    Err(error) if revisions.is_empty() => return Err(error),
-                    Err(error) => bail!(
-                        "{error:#}; earlier batches were committed at revisions {}",
-                        joined(&revisions)
-                    ),
+            Err(error) => return Err(error),
+            Ok(Submitted::Unchanged) => {}
+            Ok(Submitted::Requested(mut requested)) => {
+                if ctx.is_json && !is_atomic {
+                    requested.output.text = plan.to_json(&[], &requested.rollouts);
+                }
+                return Ok(requested.output);
+            }
+            Ok(Submitted::Rehearsed(verdict)) => {
+                for reason in verdict.refusals.iter().map(Refusal::describe) {
+                    plan.outcomes.entry("refused").or_default().push(reason);
                 }
             }
+            Ok(Submitted::Written(result)) => written = Some(result),
         }
-        ctx.note_written(revisions.clone(), self.rollout.wait).await;
-        plan.extend_omissions(reported);
-        Ok(plan.report(ctx, &revisions))
+        let results = written.iter().flat_map(|written| &written.results);
+        for held_back in results.clone().filter_map(|result| publishing::held_back(result)) {
+            print_error(&format!("warning: {held_back}"));
+        }
+        plan.extend_omissions(results.flat_map(|result| result.omissions.clone()).collect());
+        Ok(plan.report(ctx, written.as_ref()))
     }
 
     /// Returns the open rollouts' changes to the configurations that the input determines.
@@ -293,23 +175,18 @@ impl ConfigUpload {
             && ConfigKind::by_name(name.parts()).exclusion(BulkOperation::Prune).is_none()
     }
 
-    async fn submit(
+    /// Returns the output if nothing is left to do. A concurrent run may have submitted the same
+    /// changes, and its rollout may have completed.
+    async fn report_if_done(
         &self,
         ctx: &CommandContext,
         input: &TransferInput,
-        plan: &ApplyPlan,
-    ) -> Result<CommandOutput> {
-        let result = self.rollout.submit(ctx, &plan.changes, &plan.text).await;
-        // A concurrent run may have submitted the same changes, and its rollout may have completed.
-        if result.as_ref().is_err_and(|error| error_status(error) == Some(409))
-            && self.open_rollouts(ctx, input).await?.ids().is_empty()
-        {
-            let plan = self.plan(ctx, input).await?;
-            if plan.changes.is_empty() {
-                return Ok(plan.report(ctx, &[]));
-            }
+    ) -> Result<Option<CommandOutput>> {
+        if !self.open_rollouts(ctx, input).await?.ids().is_empty() {
+            return Ok(None);
         }
-        result
+        let plan = self.plan(ctx, input).await?;
+        Ok(plan.changes.is_empty().then(|| plan.report(ctx, None)))
     }
 
     fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
@@ -424,7 +301,9 @@ impl ConfigUpload {
         let is_index = |name: ResourceName| {
             RegistryDocument::named(&name.group, &name.name).is_some_and(|it| it == it.index())
         };
-        plan.changes.sort_by_cached_key(|it| (it.publishes_policy(), !is_index(it.name())));
+        plan.changes.sort_by_cached_key(|it| {
+            (it.publishes_policy(), it.name().namespace, !is_index(it.name()))
+        });
         if prune {
             rows.retain(|name, _| input.layout == Layout::Tree || name.group == self.names.group());
             plan.prune(ctx, input, rows).await?;
@@ -477,12 +356,6 @@ impl ConfigUpload {
             })?;
         }
         ctx.warn_about_content(name, change.content_type(), &content).await?;
-        if self.flags.dry_run
-            && !self.rollout.is_requested()
-            && let Some(reason) = ctx.rejection_reason(&change).await?
-        {
-            plan.outcomes.entry("refused").or_default().push(format!("{name}: {reason}"));
-        }
         let [before, after] =
             [live.content().unwrap_or_default(), &content].map(|it| listed_documents(name, it));
         plan.unlisted.extend(&before - &after);

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::import_formats::FileFormat;
 use crate::cli::args::data::NoteFlag;
-use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::args::{ApprovalFlag, RolloutFlags};
 
 /// The flags that `apply` and `import` share.
 #[derive(Debug, Clone, Args)]
@@ -68,6 +68,8 @@ pub(in crate::cli) struct ImportArgs {
     /// List invalid entries and import the others
     #[arg(long)]
     pub(super) skip_invalid: bool,
+    #[command(flatten)]
+    pub(super) approval: ApprovalFlag,
     #[command(flatten)]
     pub(in crate::cli) common: TransferFlags,
 }

@@ -15,7 +15,7 @@ use crate::cli::args::data::parameter;
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::client::ApiClient;
-use crate::client::response::{ErrorDetails, ResponseError, error_status};
+use crate::client::response::{ErrorDetails, ResponseError, ServerError, error_status};
 use crate::terminal::output::{escape_control_chars, print_error};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -79,7 +79,7 @@ async fn connect(server: &ApiClient, path: &str) -> Result<HttpResponse> {
     let message = ErrorDetails::parse(&body).into_message();
     let message =
         message.unwrap_or_else(|| status.canonical_reason().unwrap_or_default().to_owned());
-    Err(ResponseError::Status { status: status.as_u16(), message }.into())
+    Err(ServerError { status: status.as_u16(), message, ..ServerError::default() }.into())
 }
 
 /// Prints the events of one connection, and keeps `after` at the last ID. Succeeds only if standard

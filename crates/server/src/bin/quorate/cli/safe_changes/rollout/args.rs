@@ -80,22 +80,39 @@ pub(crate) struct RolloutTarget {
     pub(super) note: Option<String>,
 }
 
+pub(in crate::cli) const REQUEST_APPROVAL_HELP: &str = "Request approval for the change, as a rollout with the least that the namespace's policy accepts";
+
+/// The only rollout flag of the commands whose changes cannot be scheduled or given a strategy.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ApprovalFlag {
+    #[arg(long, help = REQUEST_APPROVAL_HELP, conflicts_with = "emergency")]
+    request_approval: bool,
+}
+
+impl From<&ApprovalFlag> for RolloutFlags {
+    fn from(flag: &ApprovalFlag) -> Self {
+        Self { request_approval: flag.request_approval, ..Self::default() }
+    }
+}
+
 /// The flags of the commands whose changes can be approved, scheduled or staged.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RolloutFlags {
+    #[arg(long, help = REQUEST_APPROVAL_HELP, conflicts_with = "emergency")]
+    pub(in crate::cli) request_approval: bool,
     /// Make the change through a rollout. STRATEGY is a name, a .json file, or none for no steps
     /// [default: the one that the policy requires, or standard]
     #[arg(long, value_name = "STRATEGY", num_args = 0..=1, conflicts_with = "emergency")]
     #[arg(default_missing_value = "default")]
-    pub(super) rollout: Option<String>,
+    pub(in crate::cli) rollout: Option<String>,
     /// Roll out in steps, and roll back if an updated instance fails at this health path, such as
     /// /actuator/health or :8081/actuator/health. Adds a gate to standard or to a strategy file
     #[arg(long, value_name = "PATH", value_parser = ProbeArgument::parse)]
     #[arg(conflicts_with = "emergency")]
-    pub(super) probe: Option<ProbeArgument>,
+    pub(in crate::cli) probe: Option<ProbeArgument>,
     /// Schedule the change for this time, such as "2027-02-05 02:00 +08:00"
     #[arg(long, value_name = "TIME", value_parser = time_arg::unix_ms, conflicts_with = "emergency")]
-    pub(super) at: Option<u64>,
+    pub(in crate::cli) at: Option<u64>,
     /// Wait until the rollout ends, and exit with 1 unless it completes. Without a rollout, wait up
     /// to 5 seconds for listeners to receive the change
     #[arg(long)]
@@ -109,6 +126,6 @@ pub(crate) struct RolloutFlags {
 impl RolloutFlags {
     /// Returns whether the change goes through a rollout.
     pub(in crate::cli) const fn is_requested(&self) -> bool {
-        self.rollout.is_some() || self.probe.is_some() || self.at.is_some()
+        self.request_approval || self.rollout.is_some() || self.probe.is_some() || self.at.is_some()
     }
 }

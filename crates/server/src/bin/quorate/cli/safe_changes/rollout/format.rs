@@ -9,6 +9,7 @@ use quorate::domain::safe_changes::rollout::record::TimelineEntry;
 use quorate::domain::safe_changes::strategy::step::{RolloutStep, StepSelector};
 use quorate::settings::units::format_duration;
 
+use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::redelivery;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, pluralize, row, table};
@@ -18,7 +19,7 @@ pub(super) fn config_name(rollout: &RolloutView, change: &RolloutChangeView) -> 
 }
 
 /// Names the rollout's config, or counts its configs if it has several.
-pub(super) fn subject(rollout: &RolloutView) -> String {
+pub(in crate::cli::safe_changes) fn subject(rollout: &RolloutView) -> String {
     if let Some(name) = &rollout.registry_name {
         return format!("{name} in the AI registry of {}", rollout.namespace);
     }
@@ -43,7 +44,7 @@ fn describe_step(step: &RolloutStep) -> String {
 }
 
 /// Lists the steps, as in `1 client for 5m, 100% for 5m`.
-pub(super) fn steps(rollout: &RolloutView) -> String {
+pub(in crate::cli::safe_changes) fn steps(rollout: &RolloutView) -> String {
     let steps: Vec<_> = rollout.strategy.steps.iter().map(describe_step).collect();
     if steps.is_empty() { "all clients at once".to_owned() } else { steps.join(", ") }
 }
@@ -55,7 +56,7 @@ pub(super) fn position(rollout: &RolloutView) -> String {
 }
 
 /// Describes in one line what the rollout is doing, or why it has ended.
-pub(super) fn status(rollout: &RolloutView) -> String {
+pub(in crate::cli::safe_changes) fn status(rollout: &RolloutView) -> String {
     let detail = match (&rollout.waiting, &rollout.cause, rollout.completed_revision) {
         (Some(waiting), ..) => {
             let blocking = rollout.gates.iter().filter(|it| !it.has_passed());
@@ -113,7 +114,7 @@ pub(super) fn timeline_line(rollout: &RolloutView, entry: &TimelineEntry) -> Str
 }
 
 /// Formats everything about a rollout except its diff.
-pub(super) fn details(rollout: &RolloutView) -> String {
+pub(super) fn details(ctx: &CommandContext, rollout: &RolloutView) -> String {
     let strategy = match &rollout.strategy_name {
         Some(name) => format!("{name}: {}", steps(rollout)),
         None => steps(rollout),
@@ -147,6 +148,6 @@ pub(super) fn details(rollout: &RolloutView) -> String {
         fields.push(row(["Gate", &result]));
     }
     let timeline = rollout.timeline.iter().map(|entry| timeline_line(rollout, entry) + "\n");
-    let advice = redelivery::advice(rollout.redelivery);
+    let advice = redelivery::advice(ctx, rollout.redelivery);
     format!("{}{advice}\n{}", table(&fields), timeline.collect::<String>())
 }

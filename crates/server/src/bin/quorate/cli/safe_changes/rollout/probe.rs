@@ -10,7 +10,7 @@ use crate::cli::context::CommandContext;
 
 /// The value of `--probe`. The server validates the characters of the path.
 #[derive(Debug, Clone)]
-pub(super) struct ProbeArgument {
+pub(in crate::cli) struct ProbeArgument {
     path: String,
     port: Option<NonZeroU16>,
 }
@@ -65,7 +65,11 @@ impl ProbeArgument {
     }
 
     /// Explains how to add the gate to a strategy of the policy. `name` is in quotes.
-    pub(super) fn policy_advice(&self, namespace: &str, name: &str) -> String {
+    pub(in crate::cli::safe_changes) fn policy_advice(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> String {
         format!(
             "Add the gate to {namespace}/QUORATE/policy.json, as in \"strategies\": {{{name}: \
              {{\"gates\": [{}]}}}}, and use --rollout without --probe",

@@ -17,7 +17,7 @@ use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pretty_json, print, print_error};
 
-pub(super) const ROLLOUTS_PATH: &str = "/quorate/v1/rollouts";
+pub(in crate::cli::safe_changes) const ROLLOUTS_PATH: &str = "/quorate/v1/rollouts";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which failed requests are retried, so that a restart does not end the wait.
 const MAX_OUTAGE: Duration = Duration::from_mins(5);
@@ -83,7 +83,7 @@ impl Drop for ProgressPrinter {
 }
 
 /// Waits until a rollout ends or `timeout` passes. The result is a success only if it completed.
-pub(super) async fn wait(
+pub(in crate::cli::safe_changes) async fn wait(
     ctx: &CommandContext,
     id: u64,
     timeout: Option<Duration>,
@@ -123,7 +123,7 @@ fn outcome(ctx: &CommandContext, rollout: &Received<RolloutView>) -> CommandOutp
     let text = if ctx.is_json {
         pretty_json(rollout)
     } else {
-        let advice = redelivery::advice(rollout.redelivery);
+        let advice = redelivery::advice(ctx, rollout.redelivery);
         format!("{advice}{prefix}rollout {} {}\n", rollout.id, format::status(rollout))
     };
     CommandOutput { text, is_success: rollout.state == RolloutState::Completed }

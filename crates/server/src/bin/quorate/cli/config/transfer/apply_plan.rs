@@ -1,0 +1,167 @@
+//! The differences that `quorate apply` and `config import` have found, and their output.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use quorate::api::native_types::config::ConfigSummary;
+use quorate::domain::config::kind::BulkOperation;
+use quorate::domain::config::omissions::{Omission, OmissionReason};
+use serde::Serialize;
+
+use super::directory::can_be_file;
+use super::input::TransferInput;
+use crate::cli::config::diff::masked_diff::LocalSide;
+use crate::cli::config::omissions;
+use crate::cli::context::CommandContext;
+use crate::cli::safe_changes::submit::report::Written;
+use crate::client::change_request::{ConfigChange, ConfigPublish};
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::output::{escape_control_chars, pluralize, pretty_json};
+
+/// The changes to make, and their description.
+#[derive(Default)]
+pub(super) struct ApplyPlan {
+    pub(super) changes: Vec<ConfigChange>,
+    /// The text output.
+    pub(super) text: String,
+    /// The `--json` output: entries by outcome.
+    pub(super) outcomes: BTreeMap<&'static str, Vec<String>>,
+    /// Whether a node failed to report its listeners. If so, listeners are not queried again,
+    /// because every query would wait for that node.
+    has_unreachable_node: bool,
+    pub(super) omissions: Vec<Omission>,
+    /// The documents of the versions that the input removes from their version indexes.
+    pub(super) unlisted: BTreeSet<ResourceName>,
+}
+
+/// The `--json` output.
+#[derive(Serialize)]
+struct ApplyReport<'a> {
+    #[serde(flatten)]
+    outcomes: &'a BTreeMap<&'static str, Vec<String>>,
+    revisions: &'a [u64],
+    /// The rollouts of `config import --request-approval`.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    rollouts: &'a [u64],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    omissions: &'a [Omission],
+}
+
+impl ApplyPlan {
+    pub(super) fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
+        self.text.extend([escape_control_chars(line).as_str(), "\n"]);
+        self.outcomes.entry(outcome).or_default().push(entry.to_string());
+    }
+
+    /// Records a change with its diff and the number of listening clients.
+    pub(super) async fn record_diff(
+        &mut self,
+        ctx: &CommandContext,
+        name: &ResourceName,
+        live: &CurrentConfig,
+        after: Option<&ConfigPublish>,
+    ) -> Result<()> {
+        let mut clients = 0;
+        if !self.has_unreachable_node {
+            let response = ctx.listeners(name).await?;
+            clients = response.total;
+            self.has_unreachable_node = response.silent_nodes > 0;
+        }
+        let listeners = match clients {
+            0 => String::new(),
+            1 => " (1 listener)".to_owned(),
+            _ => format!(" ({clients} listeners)"),
+        };
+        let (sign, outcome) = match (live.content(), after) {
+            (_, None) => ('-', "removed"),
+            (None, Some(_)) => ('+', "created"),
+            (Some(_), Some(_)) => ('~', "changed"),
+        };
+        self.record(outcome, name, &format!("{sign} {name}{listeners}"));
+        let (content, content_type) = after.map(|it| (&*it.content, it.content_type())).unzip();
+        let after = LocalSide { name, label: "local", content, content_type };
+        self.text.push_str(&ctx.local_diff(live.side(name, "server"), after).await?);
+        Ok(())
+    }
+
+    /// Plans the deletion of the configurations in `unmatched`, which have no file in the input.
+    pub(super) async fn prune(
+        &mut self,
+        ctx: &CommandContext,
+        input: &TransferInput,
+        unmatched: BTreeMap<ResourceName, ConfigSummary>,
+    ) -> Result<()> {
+        let ignored: BTreeSet<_> =
+            input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
+        for (name, row) in unmatched {
+            let exclusion = if !row.is_readable() {
+                Some("you may see it only masked")
+            } else if !can_be_file(&name) {
+                Some("its name cannot be a file name, or is that of a system file")
+            } else {
+                row.kind()
+                    .exclusion(BulkOperation::Prune)
+                    .filter(|_| !self.unlisted.contains(&name))
+            };
+            if let Some(reason) = exclusion {
+                self.omissions.push(Omission::skipped(name.parts(), "pruned", reason));
+                continue;
+            }
+            // Keep the configuration if an ignored file has its name, because that file may just be
+            // misplaced.
+            if ignored.contains(name.name.as_str()) {
+                let line = format!("! {name} not deleted: an ignored file has the same name");
+                self.record("kept", &name, &line);
+                continue;
+            }
+            let live = ctx.fetch_current(&name).await?;
+            self.record_diff(ctx, &name, &live, None).await?;
+            self.changes.push(ConfigChange::remove(&name, row.md5));
+        }
+        Ok(())
+    }
+
+    /// Adds the omissions that the server reported for the batches, except those that the plan has and
+    /// those that a later batch resolves.
+    pub(super) fn extend_omissions(&mut self, reported: Vec<Omission>) {
+        let publishes = self.changes.iter().filter_map(ConfigChange::as_publish);
+        let published: BTreeSet<_> = publishes.map(|publish| publish.name.parts()).collect();
+        self.omissions.extend(reported.into_iter().filter(|it| {
+            it.reason != OmissionReason::MissingDocument || !published.contains(&it.name())
+        }));
+        self.omissions.sort();
+        self.omissions.dedup();
+    }
+
+    pub(super) fn to_json(&self, revisions: &[u64], rollouts: &[u64]) -> String {
+        let Self { outcomes, omissions, .. } = self;
+        pretty_json(&ApplyReport { outcomes, revisions, rollouts, omissions })
+    }
+
+    pub(super) fn report(&self, ctx: &CommandContext, written: Option<&Written>) -> CommandOutput {
+        omissions::warn(&self.omissions);
+        let rejected = self.outcomes.get("refused");
+        let is_success = rejected.is_none();
+        if ctx.is_json {
+            let revisions = written.map(Written::revisions).unwrap_or_default();
+            return CommandOutput { is_success, text: self.to_json(&revisions, &[]) };
+        }
+        let summary = match (rejected, written) {
+            _ if self.changes.is_empty() => "no changes\n".to_owned(),
+            (Some(rejected), _) => escape_control_chars(&format!(
+                "the server would reject:\n  {}\n",
+                rejected.join("\n  ")
+            )),
+            (None, None) => format!("{} would be made\n", pluralize(self.changes.len(), "change")),
+            (None, Some(written)) => written.summary(self.changes.len()),
+        };
+        let warning = if self.has_unreachable_node {
+            "listener counts are incomplete because a node is unreachable\n"
+        } else {
+            ""
+        };
+        CommandOutput { is_success, text: format!("{}{warning}{summary}", self.text) }
+    }
+}

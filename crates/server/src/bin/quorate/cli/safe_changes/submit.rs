@@ -1,0 +1,233 @@
+//! The one path by which commands change configurations. A command plans its changes, and [`submit`]
+//! owns the rest: the dry run, the confirmation, `--abort-rollouts`, the request for approval, the
+//! wait and the printed undo.
+//!
+//! - [`plan`]: what a command passes in. [`report`]: what it gets back.
+//! - [`request`]: sends one batch. [`rehearsal`]: collects the server's verdict on all of them.
+//! - [`rejection`]: adds the next step to an error, by its code.
+//! - [`older_server`]: the fallbacks for earlier releases.
+
+mod older_server;
+pub(in crate::cli) mod plan;
+mod rehearsal;
+mod rejection;
+pub(in crate::cli) mod report;
+mod request;
+
+use std::collections::BTreeSet;
+use std::io::{IsTerminal as _, Write as _};
+
+use anyhow::{Context as _, Result, bail};
+use quorate::api::native_types::reach::ReachRequest;
+
+use self::plan::{ChangePlan, PlannedBatch};
+use self::rehearsal::Rehearsal;
+use self::report::{PrintedNotes, Submitted, UndoOutput, Verdict};
+use self::request::{Accepted, BatchRequest};
+use super::open_rollouts::OpenRollouts;
+use super::rollout::args::RolloutFlags;
+use crate::cli::context::CommandContext;
+use crate::terminal::output::print_error;
+use crate::terminal::prompt::prompt_choice;
+
+/// The way in which a command submits its plan.
+#[derive(Default)]
+pub(in crate::cli) struct Submission {
+    pub(in crate::cli) flags: RolloutFlags,
+    pub(in crate::cli) is_dry_run: bool,
+    /// The open rollouts' changes to the configurations whose content the command determines.
+    pub(in crate::cli) open: OpenRollouts,
+    pub(in crate::cli) question: Option<Question>,
+    pub(in crate::cli) undo: UndoOutput,
+    /// The way to get approval, if repeating the command with `--request-approval` is not.
+    pub(in crate::cli) approval_advice: Option<String>,
+}
+
+/// A request for confirmation.
+pub(in crate::cli) struct Question {
+    /// The text that precedes it, unless the command has printed the changes itself.
+    pub(in crate::cli) preview: String,
+    /// An imperative in lower case, such as `make 2 changes`.
+    pub(in crate::cli) action: String,
+    /// The replies as they are shown.
+    pub(in crate::cli) replies: &'static str,
+    /// Their letters, starting with the default. Only `y` confirms.
+    pub(in crate::cli) letters: &'static str,
+}
+
+impl Question {
+    /// Returns whether a command with these flags asks for confirmation.
+    pub(in crate::cli) fn is_asked(yes: bool, is_dry_run: bool) -> bool {
+        !yes && !is_dry_run && std::io::stdin().is_terminal()
+    }
+
+    pub(in crate::cli) const fn yes_or_no(preview: String, action: String) -> Self {
+        Self { preview, action, replies: "[y/N]", letters: "ny" }
+    }
+
+    fn ask(&self, aborted: &BTreeSet<u64>, has_changes: bool) -> Result<()> {
+        let ids: Vec<_> = aborted.iter().map(u64::to_string).collect();
+        let abort = (!ids.is_empty()).then(|| format!("abort rollout {}", ids.join(", ")));
+        let actions = abort.into_iter().chain(has_changes.then(|| self.action.clone()));
+        let mut text = actions.collect::<Vec<_>>().join(", and ");
+        if let Some(first) = text.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        match prompt_choice(&format!("{text}? {}", self.replies), self.letters)? {
+            'y' => Ok(()),
+            reply => Err(NotConfirmed { reply }.into()),
+        }
+    }
+}
+
+/// The error for a [`Question`] that the user did not confirm.
+#[derive(Debug, thiserror::Error)]
+#[error("canceled; nothing was changed")]
+pub(in crate::cli) struct NotConfirmed {
+    pub(in crate::cli) reply: char,
+}
+
+/// Makes the changes of a plan, submits them as a rollout, or in a dry run has the server check them.
+///
+/// # Errors
+/// The server has rejected the changes, or the user has not confirmed them. A dry run returns a
+/// rejection in its result instead.
+pub(in crate::cli) async fn submit(
+    ctx: &CommandContext,
+    plan: &mut impl ChangePlan,
+    submission: Submission,
+) -> Result<Submitted> {
+    let mut notes = PrintedNotes::default();
+    let batches = plan.batches();
+    let has_changes = !batches.is_empty();
+    if !submission.flags.abort_rollouts {
+        submission.open.check(ctx, &batches.iter().flat_map(PlannedBatch::names).collect())?;
+    }
+    if submission.is_dry_run {
+        return submission.dry_run(ctx, &batches).await;
+    }
+    let mut verdict = Verdict::default();
+    // Ask nothing, abort nothing and write no batch if the server would reject a later step.
+    if submission.question.is_some() || submission.aborts() || batches.len() > 1 {
+        verdict = submission.check(ctx, &batches).await?;
+    }
+    if let Some(question) = &submission.question
+        && (has_changes || !verdict.aborted.is_empty())
+    {
+        std::io::stderr().write_all(question.preview.as_bytes()).context("cannot show the plan")?;
+        notes.print(&verdict.notes);
+        question.ask(&verdict.aborted, has_changes)?;
+        plan.refresh(ctx).await?;
+        if submission.aborts() {
+            // The reply can take minutes, and an abort cannot be undone.
+            verdict = submission.check(ctx, &plan.batches()).await?;
+        }
+    }
+    if !verdict.aborted.is_empty() {
+        OpenRollouts::abort(ctx, &verdict.aborted).await?;
+        plan.replan(ctx).await?;
+    }
+    let batches = plan.batches();
+    let accepted = submission.send(ctx, &batches, &plan.resume_arguments()).await?;
+    for it in &accepted {
+        notes.print(&it.notes(&submission.flags, false));
+    }
+    warn_about_rules(ctx, &batches).await;
+    let Submission { flags, undo, .. } = &submission;
+    report::conclude(ctx, &batches, accepted, flags, *undo, plan.preamble()).await
+}
+
+impl Submission {
+    fn aborts(&self) -> bool {
+        self.flags.abort_rollouts && !self.open.ids().is_empty()
+    }
+
+    async fn rehearse(
+        &self,
+        ctx: &CommandContext,
+        batches: &[PlannedBatch<'_>],
+    ) -> Result<Verdict> {
+        let Self { flags, open, is_dry_run, .. } = self;
+        let rehearsal = Rehearsal { ctx, flags, open, is_dry_run: *is_dry_run };
+        let mut verdict = rehearsal.run(batches).await?;
+        for refusal in &mut verdict.refusals {
+            rejection::add_next_step(
+                ctx,
+                &mut refusal.error,
+                flags,
+                self.approval_advice.as_deref(),
+            );
+        }
+        Ok(verdict)
+    }
+
+    /// Fails if the server would reject a step of the real command.
+    async fn check(&self, ctx: &CommandContext, batches: &[PlannedBatch<'_>]) -> Result<Verdict> {
+        let verdict = self.rehearse(ctx, batches).await?;
+        let Some(refusal) = verdict.refusals.first() else { return Ok(verdict) };
+        let error = anyhow::Error::from(refusal.error.clone());
+        Err(if self.aborts() { error.context("no rollout was aborted") } else { error })
+    }
+
+    async fn dry_run(
+        &self,
+        ctx: &CommandContext,
+        batches: &[PlannedBatch<'_>],
+    ) -> Result<Submitted> {
+        let verdict = self.rehearse(ctx, batches).await?;
+        PrintedNotes::default().print(&verdict.notes);
+        if verdict.refusals.is_empty() {
+            for id in &verdict.aborted {
+                print_error(&format!("dry run: rollout {id} would be aborted"));
+            }
+        }
+        if batches.is_empty() {
+            let refusal = verdict.refusals.into_iter().next();
+            return refusal.map_or(Ok(Submitted::Unchanged), |it| Err(it.error.into()));
+        }
+        warn_about_rules(ctx, batches).await;
+        let drafts = batches.iter().flat_map(PlannedBatch::drafts).collect();
+        ctx.note_reach(ReachRequest::Drafts(drafts)).await;
+        Ok(Submitted::Rehearsed(verdict))
+    }
+
+    async fn send(
+        &self,
+        ctx: &CommandContext,
+        batches: &[PlannedBatch<'_>],
+        resume_arguments: &str,
+    ) -> Result<Vec<Accepted>> {
+        let mut accepted = Vec::with_capacity(batches.len());
+        for batch in batches {
+            let request =
+                BatchRequest { batch, flags: &self.flags, is_dry_run: false, attaches: true };
+            let error = match request.send(ctx).await {
+                Ok(result) => {
+                    accepted.push(result);
+                    continue;
+                }
+                Err(error) => {
+                    rejection::explain(ctx, error, &self.flags, self.approval_advice.as_deref())
+                }
+            };
+            if accepted.is_empty() {
+                return Err(error);
+            }
+            let earlier: Vec<_> = accepted.iter().map(Accepted::describe).collect();
+            bail!(
+                "{error:#}; {} of {} batches were accepted ({}). To finish, run the command \
+                 again{resume_arguments}",
+                accepted.len(),
+                batches.len(),
+                earlier.join(", ")
+            );
+        }
+        Ok(accepted)
+    }
+}
+
+async fn warn_about_rules(ctx: &CommandContext, batches: &[PlannedBatch<'_>]) {
+    for batch in batches {
+        ctx.warn_about_rules(batch.changes()).await;
+    }
+}

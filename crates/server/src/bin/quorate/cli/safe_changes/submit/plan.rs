@@ -1,0 +1,137 @@
+//! The changes that a command passes to [`submit`](super::submit).
+
+use anyhow::Result;
+use quorate::api::native_types::reach::ReachDraft;
+use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
+use serde_json::Value;
+
+use crate::cli::applications::reach::draft_of;
+use crate::cli::context::CommandContext;
+use crate::client::change_request::{ConfigChange, ConfigPublish, split_batches};
+use crate::client::resource_name::ResourceName;
+
+/// The changes that a command has planned.
+pub(in crate::cli) trait ChangePlan {
+    /// Returns the requests that make the changes, or none if there is nothing to write.
+    fn batches(&self) -> Vec<PlannedBatch<'_>>;
+
+    /// Returns the text that starts the output if the changes become a rollout.
+    fn preamble(&self) -> &str {
+        ""
+    }
+
+    /// Returns the end of the advice "run the command again" after an interruption.
+    fn resume_arguments(&self) -> String {
+        String::new()
+    }
+
+    /// Runs after the confirmation, and fails if the confirmed plan is outdated.
+    async fn refresh(&mut self, _ctx: &CommandContext) -> Result<()> {
+        Ok(())
+    }
+
+    /// Runs after `--abort-rollouts`, because an abort deletes the configurations that its rollout has
+    /// created.
+    async fn replan(&mut self, _ctx: &CommandContext) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// One atomic request.
+pub(in crate::cli) enum PlannedBatch<'a> {
+    /// Changes that the CLI has built.
+    Configs(&'a [ConfigChange]),
+    /// A request from which the server builds the changes.
+    Built {
+        route: BuildingRoute,
+        /// The JSON object, without the fields that follow from the common flags.
+        body: Value,
+        /// The changes, as far as the CLI knows them.
+        drafts: Vec<ReachDraft>,
+    },
+}
+
+/// A route that builds its changes from earlier versions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::cli) enum BuildingRoute {
+    Rollback,
+    Restore,
+}
+
+impl PlannedBatch<'_> {
+    /// Returns the changes that the CLI has built.
+    pub(super) const fn changes(&self) -> &[ConfigChange] {
+        match self {
+            Self::Configs(changes) => changes,
+            Self::Built { .. } => &[],
+        }
+    }
+
+    pub(super) fn names(&self) -> Vec<ResourceName> {
+        match self {
+            Self::Configs(changes) => changes.iter().map(ConfigChange::name).collect(),
+            Self::Built { drafts, .. } => {
+                let name =
+                    |it: &ReachDraft| ResourceName::new(&it.namespace, &it.group, &it.data_id);
+                drafts.iter().map(name).collect()
+            }
+        }
+    }
+
+    pub(super) fn drafts(&self) -> Vec<ReachDraft> {
+        match self {
+            Self::Configs(changes) => changes.iter().map(draft_of).collect(),
+            Self::Built { drafts, .. } => drafts.clone(),
+        }
+    }
+
+    pub(super) fn changes_policy(&self) -> bool {
+        self.names().iter().any(|it| it.group == POLICY_GROUP && it.name == POLICY_DATA_ID)
+    }
+}
+
+/// The plan of a command that makes one atomic change to configurations that it has read.
+#[derive(Default)]
+pub(in crate::cli) struct AtomicPlan {
+    pub(in crate::cli) changes: Vec<ConfigChange>,
+    /// The publish of content that its configuration already has.
+    pub(in crate::cli) unchanged: Option<ConfigPublish>,
+}
+
+impl AtomicPlan {
+    pub(in crate::cli) const fn new(changes: Vec<ConfigChange>) -> Self {
+        Self { changes, unchanged: None }
+    }
+
+    /// Plans one publish, unless it `is_unchanged`.
+    pub(in crate::cli) fn single(publish: ConfigPublish, is_unchanged: bool) -> Self {
+        if is_unchanged {
+            Self { changes: Vec::new(), unchanged: Some(publish) }
+        } else {
+            Self::new(vec![publish.into()])
+        }
+    }
+}
+
+impl ChangePlan for AtomicPlan {
+    fn batches(&self) -> Vec<PlannedBatch<'_>> {
+        split_batches(&self.changes, true).into_iter().map(PlannedBatch::Configs).collect()
+    }
+
+    async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
+        for change in std::mem::take(&mut self.changes) {
+            let exists = ctx.fetch_latest(&change.name()).await?.content().is_some();
+            match change {
+                change if exists => self.changes.push(change),
+                ConfigChange::Publish(publish) => self.changes.push(publish.into_creation().into()),
+                ConfigChange::Remove { .. } => {}
+            }
+        }
+        if let Some(publish) = self.unchanged.take()
+            && ctx.fetch_latest(&ResourceName::from(&publish.name)).await?.content().is_none()
+        {
+            self.changes.push(publish.into_creation().into());
+        }
+        Ok(())
+    }
+}

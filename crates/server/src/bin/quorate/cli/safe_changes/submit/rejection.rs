@@ -1,0 +1,92 @@
+//! Gives the server's rejection of a change the next step for this command, by its code and details.
+
+use crate::cli::context::CommandContext;
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::client::response::ServerError;
+use crate::terminal::output::pluralize;
+
+/// Like [`add_next_step`]. Returns other errors unchanged.
+pub(super) fn explain(
+    ctx: &CommandContext,
+    error: anyhow::Error,
+    flags: &RolloutFlags,
+    approval_advice: Option<&str>,
+) -> anyhow::Error {
+    let Some(mut rejection) = ServerError::of(&error).cloned() else { return error };
+    add_next_step(ctx, &mut rejection, flags, approval_advice);
+    rejection.into()
+}
+
+pub(super) fn add_next_step(
+    ctx: &CommandContext,
+    error: &mut ServerError,
+    flags: &RolloutFlags,
+    approval_advice: Option<&str>,
+) {
+    // A denial has advice for an administrator, which is not meant to be pasted.
+    if error.status == 403 {
+        return;
+    }
+    error.message = with_connection(&error.message, &ctx.connection_words);
+    if let Some(requirement) = policy_requirement(error) {
+        let advice = approval_advice.unwrap_or("repeat the command with --request-approval");
+        error.message = format!("{requirement}; {advice}");
+    } else if let (Some(probe), Some(name)) = (&flags.probe, error.detail("strategy")) {
+        let name = format!("{name:?}");
+        let namespace = error.detail("namespace").unwrap_or_default();
+        let advice = probe.policy_advice(&namespace, &name);
+        error.message = format!(
+            "--probe cannot change the strategy {name}, which the policy requires. {advice}"
+        );
+    }
+    if let Some(id) = error.detail("revertRollout").and_then(|id| id.parse::<u64>().ok()) {
+        error.message += &format!(
+            ". Rollout {id} made this change together with others. To undo all of them without \
+             approval, run `{}`",
+            ctx.command(&format!("rollout revert {id}"))
+        );
+    }
+}
+
+/// Describes what the policy requires, if a rollout would satisfy it.
+fn policy_requirement(error: &ServerError) -> Option<String> {
+    let parts = ["namespace", "group", "dataId"].map(|name| error.detail(name));
+    let config = parts.into_iter().collect::<Option<Vec<_>>>()?.join("/");
+    let need = match error.code.as_str() {
+        "approval_required" => {
+            let approvals: usize = error.detail("approvals")?.parse().ok()?;
+            format!("{} under the namespace's policy", pluralize(approvals, "approval"))
+        }
+        "rollout_required" => format!(
+            "a rollout under the namespace's policy, with the strategy {:?} for updates",
+            error.detail("strategy")?
+        ),
+        _ => return None,
+    };
+    Some(format!("changes to config {config} need {need}"))
+}
+
+/// Adds the connection flags to the commands in a message, which the server cannot know.
+fn with_connection(message: &str, words: &str) -> String {
+    let mut pieces = message.split("`quorate ");
+    let mut text = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        text += "`quorate ";
+        text += &piece.replacen('`', &format!("{words}`"), 1);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn with_connection_extends_only_commands() {
+        let message = "`a` is locked; run `quorate rollout abort 3` or `quorate doctor`.";
+        assert_eq!(
+            with_connection(message, " --profile eu"),
+            "`a` is locked; run `quorate rollout abort 3 --profile eu` or `quorate doctor --profile eu`."
+        );
+    }
+}

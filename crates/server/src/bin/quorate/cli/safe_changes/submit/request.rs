@@ -1,0 +1,160 @@
+//! Sends one batch to the route that the flags select, as a dry run or for real.
+
+use anyhow::{Result, bail};
+use quorate::api::native_types::config::ChangesResult;
+use quorate::api::native_types::rollout::RolloutView;
+use serde_json::{Value, json};
+
+use super::older_server;
+use super::plan::{BuildingRoute, PlannedBatch};
+use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
+use crate::client::change_request::{CHANGES_PATH, ConfigChange};
+use crate::client::response::{Received, parse_response};
+use crate::terminal::output::plain_text;
+
+/// The response to a batch that the server has accepted.
+pub(super) enum Accepted {
+    /// The response of a route that writes, or that builds the changes of a rollout.
+    Result(Received<ChangesResult>),
+    Rollout {
+        /// In a dry run, the ID is 0 unless an open rollout already has the changes.
+        view: Box<Received<RolloutView>>,
+        is_new: bool,
+    },
+}
+
+impl Accepted {
+    /// Returns the ID of the rollout that will make the changes.
+    pub(super) fn rollout(&self) -> Option<u64> {
+        match self {
+            Self::Result(result) => result.rollout,
+            Self::Rollout { view, .. } => Some(view.id).filter(|id| *id > 0),
+        }
+    }
+
+    /// Names the revision or the rollout.
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Result(result) if result.rollout.is_none() => {
+                format!("revision {}", plain_text(&result.revision))
+            }
+            Self::Result(_) | Self::Rollout { .. } => {
+                format!("rollout {}", plain_text(&self.rollout()))
+            }
+        }
+    }
+
+    /// Returns the warnings and notes, which are the same for a dry run.
+    pub(super) fn notes(&self, flags: &RolloutFlags, is_dry_run: bool) -> Vec<String> {
+        let (warnings, needs_approval) = match self {
+            Self::Result(result) => {
+                // An older server does not report the approvals of a restore's rollout.
+                let is_direct =
+                    result.reverted_rollout.is_some() || !is_dry_run && result.rollout.is_none();
+                (&result.warnings, result.required_approvals.map_or(!is_direct, |it| it > 0))
+            }
+            Self::Rollout { view, .. } => (&view.warnings, view.required_approvals > 0),
+        };
+        let mut notes: Vec<_> = warnings.iter().map(|it| format!("warning: {it}")).collect();
+        if let Self::Result(result) = self
+            && let Some(id) = result.reverted_rollout
+        {
+            notes.push(format!("note: this is the revert of rollout {id}, which no policy blocks"));
+        }
+        if flags.request_approval && !needs_approval {
+            notes.push("note: no approval is required, so the change proceeds without one".into());
+        }
+        if let Self::Rollout { view, .. } = self
+            && flags.probe.is_some()
+            && view.strategy.steps.is_empty()
+        {
+            notes.push(
+                "warning: --probe has no effect, because creations, deletions and changes of the \
+                 policy reach all clients at once"
+                    .into(),
+            );
+        }
+        notes
+    }
+}
+
+/// One request.
+pub(super) struct BatchRequest<'a> {
+    pub(super) batch: &'a PlannedBatch<'a>,
+    pub(super) flags: &'a RolloutFlags,
+    pub(super) is_dry_run: bool,
+    /// Whether an open rollout with the same changes serves as the result, and another one conflicts.
+    pub(super) attaches: bool,
+}
+
+impl BatchRequest<'_> {
+    pub(super) async fn send(&self, ctx: &CommandContext) -> Result<Accepted> {
+        let flags = self.flags;
+        let (path, mut body) = match self.batch {
+            PlannedBatch::Configs(changes) if flags.is_requested() => {
+                return self.create_rollout(ctx, changes).await;
+            }
+            PlannedBatch::Configs(changes) => (CHANGES_PATH, json!({"changes": changes})),
+            PlannedBatch::Built { route: BuildingRoute::Rollback, body, .. } => {
+                ("/quorate/v1/changes/rollback", body.clone())
+            }
+            PlannedBatch::Built { route: BuildingRoute::Restore, body, .. } => {
+                let mut body = body.clone();
+                set_flag(&mut body, "attach", flags.request_approval && self.attaches);
+                ("/quorate/v1/restore", body)
+            }
+        };
+        set(&mut body, "waitForListeners", flags.wait.then_some("all"));
+        set(&mut body, "note", ctx.note.as_deref());
+        set(&mut body, "emergency", ctx.emergency.as_deref());
+        set_flag(&mut body, "requestApproval", flags.request_approval);
+        set_flag(&mut body, "dryRun", self.is_dry_run);
+        let result = parse_response(&older_server::post(ctx, path, body).await?)?;
+        if !self.is_dry_run {
+            for publish in self.batch.changes().iter().filter_map(ConfigChange::as_publish) {
+                seen_namespaces::note(&publish.name.namespace);
+            }
+        }
+        Ok(Accepted::Result(result))
+    }
+
+    async fn create_rollout(
+        &self,
+        ctx: &CommandContext,
+        changes: &[ConfigChange],
+    ) -> Result<Accepted> {
+        let namespace = changes.first().map(|it| it.name().namespace).unwrap_or_default();
+        let mut body = json!({"changes": changes});
+        // Without a strategy, the server takes the least that the policy accepts.
+        set(&mut body, "strategy", self.flags.strategy(ctx, &namespace).await?);
+        set(&mut body, "notBefore", self.flags.at);
+        set(&mut body, "reason", ctx.note.as_deref());
+        set_flag(&mut body, "attach", self.attaches);
+        set_flag(&mut body, "dryRun", self.is_dry_run);
+        let mut response = older_server::post(ctx, ROLLOUTS_PATH, body).await?;
+        let is_new = response.status == 201;
+        match response.status {
+            201 => response.status = 200,
+            404 => bail!(
+                "the server does not support rollouts: upgrade it, or omit --request-approval, \
+                 --rollout and --at"
+            ),
+            _ => {}
+        }
+        Ok(Accepted::Rollout { view: Box::new(parse_response(&response)?), is_new })
+    }
+}
+
+/// Adds a field that has a value. Older servers reject a field that they do not know, even if it is
+/// null.
+fn set(body: &mut Value, name: &str, value: Option<impl Into<Value>>) {
+    if let (Some(fields), Some(value)) = (body.as_object_mut(), value) {
+        fields.insert(name.to_owned(), value.into());
+    }
+}
+
+fn set_flag(body: &mut Value, name: &str, is_set: bool) {
+    set(body, name, is_set.then_some(true));
+}

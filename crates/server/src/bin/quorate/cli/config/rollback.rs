@@ -38,7 +38,7 @@ use crate::terminal::output::{
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
 /// A planned rollback, as it is sent.
-struct RollbackRequest<'a> {
+struct PlannedRollback<'a> {
     args: &'a RollbackArgs,
     plan: &'a RollbackPlan,
     /// The changes of a partial revert. The rollback route reverts only whole revisions.
@@ -47,7 +47,7 @@ struct RollbackRequest<'a> {
     listing: String,
 }
 
-impl ChangePlan for RollbackRequest<'_> {
+impl ChangePlan for PlannedRollback<'_> {
     fn batches(&self) -> Vec<PlannedBatch<'_>> {
         let Self { args, plan, partial, .. } = self;
         if plan.steps.is_empty() && plan.is_complete {
@@ -146,7 +146,7 @@ impl RollbackArgs {
             partial.push(change(ctx, step).await?);
         }
         let listing = if asks { String::new() } else { listing(&plan) };
-        let mut request = RollbackRequest { args: &self, plan: &plan, partial, listing };
+        let mut request = PlannedRollback { args: &self, plan: &plan, partial, listing };
         let submitted = submit(ctx, &mut request, submission).await;
         let output = match submitted.map_err(|error| self.explain(&plan, error))? {
             Submitted::Requested(requested) => requested.output,

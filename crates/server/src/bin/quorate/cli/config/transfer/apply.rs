@@ -25,7 +25,7 @@ use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch};
-use crate::cli::safe_changes::submit::report::{Refusal, Submitted, UndoOutput};
+use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput};
 use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{
     ConfigChange, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches, split_rollouts,
@@ -135,7 +135,7 @@ impl ConfigUpload {
                 return Ok(requested.output);
             }
             Ok(Submitted::Rehearsed(verdict)) => {
-                for reason in verdict.refusals.iter().map(Refusal::describe) {
+                for reason in verdict.refusals.iter().map(|it| it.describe()) {
                     plan.outcomes.entry("refused").or_default().push(reason);
                 }
             }

@@ -7,7 +7,7 @@ use quorate::domain::safe_changes::rollout::actions::RolloutAction;
 use serde_json::{Value, json};
 
 use super::plan::PlannedBatch;
-use super::report::Refusal;
+use super::rejection::Refusal;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;

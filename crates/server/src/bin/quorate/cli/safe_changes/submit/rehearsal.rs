@@ -7,7 +7,8 @@ use anyhow::Result;
 
 use super::older_server::{self, NoDryRun};
 use super::plan::PlannedBatch;
-use super::report::{Refusal, Verdict};
+use super::rejection::Refusal;
+use super::report::Verdict;
 use super::request::BatchRequest;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;

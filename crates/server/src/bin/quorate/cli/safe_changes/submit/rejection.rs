@@ -2,8 +2,25 @@
 
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::client::resource_name::ResourceName;
 use crate::client::response::ServerError;
 use crate::terminal::output::pluralize;
+
+/// The reason the server would reject a change.
+#[derive(Clone)]
+pub(in crate::cli) struct Refusal {
+    /// The configuration, unless the reason concerns the whole request.
+    pub(super) name: Option<ResourceName>,
+    pub(in crate::cli) error: ServerError,
+}
+
+impl Refusal {
+    /// Returns the reason, after the configuration's name.
+    pub(in crate::cli) fn describe(&self) -> String {
+        let name = self.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+        format!("{name}{}", self.error.message)
+    }
+}
 
 /// Like [`add_next_step`]. Returns other errors unchanged.
 pub(super) fn explain(

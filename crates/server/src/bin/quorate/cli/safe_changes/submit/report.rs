@@ -10,12 +10,12 @@ use quorate::codec::shell;
 use serde_json::{Map, Value};
 
 use super::plan::PlannedBatch;
+use super::rejection::Refusal;
 use super::request::Accepted;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::{format, wait};
-use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, ServerError};
+use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print, print_error};
 
@@ -28,22 +28,6 @@ pub(in crate::cli) enum Submitted {
     Written(Written),
     /// The changes are in rollouts.
     Requested(Requested),
-}
-
-/// The reason the server would reject a change.
-#[derive(Clone)]
-pub(in crate::cli) struct Refusal {
-    /// The configuration, unless the reason concerns the whole request.
-    pub(super) name: Option<ResourceName>,
-    pub(in crate::cli) error: ServerError,
-}
-
-impl Refusal {
-    /// Returns the reason, after the configuration's name.
-    pub(in crate::cli) fn describe(&self) -> String {
-        let name = self.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
-        format!("{name}{}", self.error.message)
-    }
 }
 
 /// The result of the server's dry runs.

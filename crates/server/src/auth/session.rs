@@ -75,7 +75,8 @@ impl Session {
         Self { is_blocked: reason == LoginRejected::Blocked, ..session }
     }
 
-    fn permanent(user: &str, permissions: PermissionSet) -> Self {
+    /// Returns a session that has no credential and never expires.
+    pub(super) fn permanent(user: &str, permissions: PermissionSet) -> Self {
         Self {
             user: user.into(),
             credential: "".into(),

@@ -1,7 +1,7 @@
 //! Administration of access control. [`crate::auth`] enforces the result.
 //!
 //! - [`users`], [`roles`], [`issuers`], [`mode`]: users, tokens, roles, OIDC providers and the auth mode.
-//! - [`affected_clients`]: the connected clients that a revocation would affect.
+//! - [`affected_clients`], [`withdrawal`]: the clients and rollouts that a revocation would affect.
 //! - [`activity`]: the denials and credential uses on each node.
 //! - [`name_rules`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
@@ -23,3 +23,4 @@ pub(crate) mod roles;
 pub(crate) mod transaction;
 pub(crate) mod typo_warnings;
 pub(crate) mod users;
+pub(crate) mod withdrawal;

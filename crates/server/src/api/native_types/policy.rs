@@ -60,8 +60,9 @@ pub struct FreezeResult {
 
 /// The response of `POST /quorate/v1/policy/check`.
 #[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct PolicyCheckResult {
     pub approvals: u32,
     pub warnings: Vec<String>,
+    pub rollout_warnings: Vec<String>,
 }

@@ -60,6 +60,12 @@ impl Person {
         };
         Some(Self { id, name: session.user.to_string() })
     }
+
+    /// Returns whether this is a local user. An LDAP user's `id` has the same form, but its `name`
+    /// begins with the role mapping.
+    pub(super) fn is_local(&self) -> bool {
+        self.id.strip_prefix("user ") == Some(&self.name)
+    }
 }
 
 impl Caller {
@@ -116,6 +122,15 @@ mod tests {
         ] {
             let checked = check_second_person(reviewer, author.as_ref());
             assert!(matches!(checked, Err(ReviewError::IsAuthor(_))), "{author:?}: {checked:?}");
+        }
+    }
+
+    #[test]
+    fn ldap_and_oidc_users_are_not_local() {
+        assert!(person("ada", "password1").unwrap().is_local());
+        for issuer in ["ldap", "https://id.example"] {
+            let claims = format!(r#"{{"iss":"{issuer}","sub":"ada"}}"#);
+            assert!(!person("dev ada", &claims).unwrap().is_local(), "{issuer}");
         }
     }
 

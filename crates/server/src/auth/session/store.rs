@@ -131,15 +131,20 @@ impl Auth {
             return Arc::clone(permissions);
         }
         drop(cache);
-        let permissions = Arc::new(if user.is_admin {
-            PermissionSet::all()
-        } else {
-            role_permissions(state, user.roles.iter().map(String::as_str))
-        });
+        let permissions = Arc::new(account_permissions(state, user));
         let mut cache = self.cache.write();
         cache.clear_if_stale(version);
         cache.permissions.insert(name.into(), Arc::clone(&permissions));
         permissions
+    }
+}
+
+/// Returns all permissions of an enabled local user.
+pub(in crate::auth) fn account_permissions(state: &State, user: &User) -> PermissionSet {
+    if user.is_admin {
+        PermissionSet::all()
+    } else {
+        role_permissions(state, user.roles.iter().map(String::as_str))
     }
 }
 

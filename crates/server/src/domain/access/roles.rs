@@ -1,6 +1,7 @@
 //! Management of role bindings and permissions. Each change is one optimistic transaction.
 
-use quorate_core::model::kv::Table;
+use quorate_core::model::kv::{KvOp, Table};
+use quorate_core::store::State;
 
 use super::issuers;
 use super::name_rules::{ADMIN_ROLE, check_name};
@@ -67,32 +68,34 @@ pub(crate) async fn unbind(
     if role == ADMIN_ROLE {
         return invalid(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
     }
-    transaction
-        .commit("role unbind", &format!("{role} from {}", name.unwrap_or("all")), |state| {
-            let bound = records::all::<User>(state, Table::User).filter(|(user, record, _)| {
-                record.roles.contains(role) && name.is_none_or(|name| name == *user)
-            });
-            let mut writes: Vec<_> = bound
-                .map(|(user, mut record, revision)| {
-                    record.roles.remove(role);
-                    put(user_key(user), &record, Some(revision))
-                })
-                .collect();
-            if name.is_none() {
-                writes.extend(issuers::remove_role(state, role));
-            }
-            let entry = read_versioned::<Role>(state, &role_key(role)).filter(|_| name.is_none());
-            writes.extend(entry.and_then(|(record, revision)| match role {
-                // Keep the anonymous role, but without permissions. If it were deleted, the next
-                // change of the auth mode would recreate it with its default permissions.
-                ANONYMOUS_ROLE if record.permissions.is_empty() => None,
-                ANONYMOUS_ROLE => Some(put(role_key(role), &Role::default(), Some(revision))),
-                _ => Some(delete_op(role_key(role), revision)),
-            }));
-            let exists = !writes.is_empty();
-            Ok((writes, exists))
+    let resource = format!("{role} from {}", name.unwrap_or("all"));
+    let decide = |state: &State| Ok(unbinding_writes(state, role, name));
+    transaction.commit_if_any("role unbind", &resource, decide).await
+}
+
+/// Returns the writes of [`unbind`].
+pub(super) fn unbinding_writes(state: &State, role: &str, name: Option<&str>) -> Vec<KvOp> {
+    let bound = records::all::<User>(state, Table::User).filter(|(user, record, _)| {
+        record.roles.contains(role) && name.is_none_or(|name| name == *user)
+    });
+    let mut writes: Vec<_> = bound
+        .map(|(user, mut record, revision)| {
+            record.roles.remove(role);
+            put(user_key(user), &record, Some(revision))
         })
-        .await
+        .collect();
+    if name.is_none() {
+        writes.extend(issuers::remove_role(state, role));
+    }
+    let entry = read_versioned::<Role>(state, &role_key(role)).filter(|_| name.is_none());
+    writes.extend(entry.and_then(|(record, revision)| match role {
+        // Keep the anonymous role, but without permissions. If it were deleted, the next
+        // change of the auth mode would recreate it with its default permissions.
+        ANONYMOUS_ROLE if record.permissions.is_empty() => None,
+        ANONYMOUS_ROLE => Some(put(role_key(role), &Role::default(), Some(revision))),
+        _ => Some(delete_op(role_key(role), revision)),
+    }));
+    writes
 }
 
 /// Grants a permission to a role.
@@ -155,20 +158,23 @@ pub(crate) async fn revoke(
     permission: &Permission,
     remove: fn(&mut Role, &Permission) -> bool,
 ) -> Result<bool, AccessChangeError> {
-    transaction
-        .commit(
-            "role revoke",
-            &format!("{role}: {} {}", permission.resource, permission.action),
-            |state| {
-                let Some((mut record, revision)) = read_versioned::<Role>(state, &role_key(role))
-                else {
-                    return Ok((Vec::new(), false));
-                };
-                if !remove(&mut record, permission) {
-                    return Ok((Vec::new(), false));
-                }
-                Ok((vec![put(role_key(role), &record, Some(revision))], true))
-            },
-        )
-        .await
+    let resource = format!("{role}: {} {}", permission.resource, permission.action);
+    let decide = |state: &State| Ok(revocation_writes(state, role, permission, remove));
+    transaction.commit_if_any("role revoke", &resource, decide).await
+}
+
+/// Returns the writes of [`revoke`].
+pub(super) fn revocation_writes(
+    state: &State,
+    role: &str,
+    permission: &Permission,
+    remove: fn(&mut Role, &Permission) -> bool,
+) -> Vec<KvOp> {
+    let Some((mut record, revision)) = read_versioned::<Role>(state, &role_key(role)) else {
+        return Vec::new();
+    };
+    if !remove(&mut record, permission) {
+        return Vec::new();
+    }
+    vec![put(role_key(role), &record, Some(revision))]
 }

@@ -111,6 +111,21 @@ impl AccessTransaction<'_> {
         update_kv(node, Subject::Access, deadline, with_record).await.map(|(done, _)| done)
     }
 
+    /// Like [`Self::commit`], and returns whether there was anything to write.
+    pub(super) async fn commit_if_any(
+        self,
+        action: &str,
+        resource: &str,
+        decide: impl Fn(&State) -> Result<Vec<KvOp>, AccessChangeError>,
+    ) -> Result<bool, AccessChangeError> {
+        let with_result = |state: &State| {
+            let writes = decide(state)?;
+            let has_writes = !writes.is_empty();
+            Ok((writes, has_writes))
+        };
+        self.commit(action, resource, with_result).await
+    }
+
     /// Fails unless every member supports a feature level.
     pub(super) async fn check_level(self, required: u32) -> Result<(), OperationError> {
         require_level(self.node, required, self.deadline).await

@@ -232,28 +232,31 @@ pub(crate) async fn set_disabled(
 ) -> Result<(), AccessChangeError> {
     let ids = (0..MAX_PASSWORDS).map(|_| random_id());
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
-    transaction
-        .commit(if is_disabled { "user disable" } else { "user enable" }, name, |state| {
-            let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
-                return Err(AccessChangeError::user_not_found(
-                    name,
-                    format!("user {name} not exist!"),
-                ));
-            };
-            if is_disabled && is_last_admin(state, name, &user) {
-                return invalid(format!(
-                    "cannot disable admin: {name} is the last enabled administrator"
-                ));
-            }
-            // A login token names the ID of the password that it was obtained with, so giving the
-            // passwords new IDs revokes all login tokens.
-            for (credential, id) in user.credentials.iter_mut().zip(&ids).filter(|_| is_disabled) {
-                credential.id.clone_from(id);
-            }
-            let user = User { is_disabled, ..user };
-            Ok((vec![put(user_key(name), &user, Some(revision))], ()))
-        })
-        .await
+    let action = if is_disabled { "user disable" } else { "user enable" };
+    let decide = |state: &State| Ok((disabling_writes(state, name, is_disabled, &ids)?, ()));
+    transaction.commit(action, name, decide).await
+}
+
+/// Returns the writes of [`set_disabled`]. `ids` are the new IDs of a disabled user's passwords.
+pub(super) fn disabling_writes(
+    state: &State,
+    name: &str,
+    is_disabled: bool,
+    ids: &[String],
+) -> Result<Vec<KvOp>, AccessChangeError> {
+    let Some((mut user, revision)) = read_versioned::<User>(state, &user_key(name)) else {
+        return Err(AccessChangeError::user_not_found(name, format!("user {name} not exist!")));
+    };
+    if is_disabled && is_last_admin(state, name, &user) {
+        return invalid(format!("cannot disable admin: {name} is the last enabled administrator"));
+    }
+    // A login token names the ID of the password that it was obtained with, so giving the passwords
+    // new IDs revokes all login tokens.
+    for (credential, id) in user.credentials.iter_mut().zip(ids).filter(|_| is_disabled) {
+        credential.id.clone_from(id);
+    }
+    let user = User { is_disabled, ..user };
+    Ok(vec![put(user_key(name), &user, Some(revision))])
 }
 
 /// Deletes a user and the user's API tokens. Returns false if the user does not exist. The last
@@ -265,23 +268,24 @@ pub(crate) async fn remove_user(
     transaction: AccessTransaction<'_>,
     name: &str,
 ) -> Result<bool, AccessChangeError> {
-    transaction
-        .commit("user remove", name, |state| {
-            let key = user_key(name);
-            let Some((user, revision)) = read_versioned::<User>(state, &key) else {
-                return Ok((Vec::new(), false));
-            };
-            if is_last_admin(state, name, &user) {
-                return invalid(format!("cannot delete admin: {name}"));
-            }
-            let tokens = records::all::<ApiToken>(state, Table::Token);
-            let tokens = tokens.filter(|(_, token, _)| token.user == name);
-            let mut writes: Vec<_> =
-                tokens.map(|(id, _, revision)| delete_op(token_key(id), revision)).collect();
-            writes.push(delete_op(key, revision));
-            Ok((writes, true))
-        })
-        .await
+    transaction.commit_if_any("user remove", name, |state| removal_writes(state, name)).await
+}
+
+/// Returns the writes of [`remove_user`].
+pub(super) fn removal_writes(state: &State, name: &str) -> Result<Vec<KvOp>, AccessChangeError> {
+    let key = user_key(name);
+    let Some((user, revision)) = read_versioned::<User>(state, &key) else {
+        return Ok(Vec::new());
+    };
+    if is_last_admin(state, name, &user) {
+        return invalid(format!("cannot delete admin: {name}"));
+    }
+    let tokens = records::all::<ApiToken>(state, Table::Token);
+    let tokens = tokens.filter(|(_, token, _)| token.user == name);
+    let mut writes: Vec<_> =
+        tokens.map(|(id, _, revision)| delete_op(token_key(id), revision)).collect();
+    writes.push(delete_op(key, revision));
+    Ok(writes)
 }
 
 fn is_last_admin(state: &State, name: &str, user: &User) -> bool {

@@ -10,11 +10,15 @@
 //! - [`create`], [`actions`], [`query`], [`error`]: the operations for users.
 //! - [`admission`], [`open`], [`warnings`]: the limits, duplicates and warnings of a new rollout.
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
+//! - [`access`], [`affected`]: the current permissions of authors and reviewers, and the rollouts
+//!   that a change of access or of a policy would affect.
 //! - [`recovery`]: the clients after a rollback.
 //! - [`status`]: gate results, metrics and the alarm.
 
+pub(crate) mod access;
 pub mod actions;
 pub(crate) mod admission;
+pub mod affected;
 pub(crate) mod controller;
 pub(crate) mod create;
 pub(crate) mod decision;

@@ -18,7 +18,7 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 use serde::Serialize;
 
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, malformed, missing};
@@ -37,8 +37,10 @@ use crate::codec::form::{Form, FormParams};
 use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::affected_clients::{self, AffectedClients};
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
+use crate::domain::access::withdrawal::AccessWithdrawal;
 use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::operation::peer_query::PeerResponses;
+use crate::domain::safe_changes::rollout::affected::AffectedRollouts;
 use crate::platform::clock;
 
 /// Maximum memory for parsing a change. An import of a Nacos database has all of its users.
@@ -48,6 +50,8 @@ const IMPORT_MEMORY: usize = 64 << 20;
 const MAX_LISTED_DENIALS: usize = 20;
 /// The query string that makes `GET /quorate/v1/access` also return when each token was last used.
 const WITH_USES: &str = "uses=true";
+const NOT_A_WITHDRAWAL: &str =
+    "only removeUser, unbind, revoke and setDisabled with isDisabled=true have a preview";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
 
@@ -90,6 +94,24 @@ pub(crate) async fn change(request: NativeRequest) -> NativeResult<Json<AccessOu
         Err(error) => Err(AccessChangeError::Invalid(error.to_string())),
     };
     result.map(|body| ok(&body)).map_err(|error| change_error(&request, error))
+}
+
+/// Lists the pending rollouts that a withdrawal of access would affect. It changes nothing.
+#[expect(clippy::wildcard_enum_match_arm, reason = "any other change has no preview")]
+pub(crate) async fn preview(request: NativeRequest) -> NativeResult<Json<AffectedRollouts>> {
+    let withdrawal = match request.json()? {
+        AccessChange::RemoveUser { name } => AccessWithdrawal::RemoveUser(name),
+        AccessChange::SetDisabled { name, is_disabled: true } => {
+            AccessWithdrawal::DisableUser(name)
+        }
+        AccessChange::Unbind { role, name } => AccessWithdrawal::Unbind { role, user: name },
+        AccessChange::Revoke { role, resource, action } => {
+            AccessWithdrawal::Revoke { role, permission: Permission { resource, action } }
+        }
+        _ => return Err(bad_request(NOT_A_WITHDRAWAL)),
+    };
+    let affected = withdrawal.affected_rollouts(&request.app.node, request.caller().clone()).await;
+    affected.map(|body| ok(&body)).map_err(|error| change_error(&request, error))
 }
 
 fn change_error(request: &NativeRequest, error: AccessChangeError) -> EarlyResponse {
@@ -402,6 +424,18 @@ pub(crate) mod docs {
         )
         .param(Param::text("user", "The name of a local user.").required())
         .response(200, "The counts of all nodes that responded within 1.5 s")
+    }
+
+    pub(crate) fn preview() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Access,
+            "previewAccessChange",
+            "List the pending rollouts that removeUser, setDisabled, unbind or revoke would \
+             affect, without making the change",
+        )
+        .body::<AccessChange>()
+        .response(200, "The rollouts that would no longer start, or would lose an approval")
+        .response(409, "The change is invalid")
     }
 
     pub(crate) fn change() -> OperationSpec {

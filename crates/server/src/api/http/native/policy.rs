@@ -95,8 +95,7 @@ fn check_draft(request: &NativeRequest) -> NativeResult<Json<DraftReport>> {
     let PolicyDraft { namespace, content } = request.json()?;
     let namespace = parse_namespace(&namespace)?;
     caller.authorize_namespace(namespace.as_str())?;
-    let (snapshot, now_ms) = (QuerySnapshot::take(&app.node), app.node.date().0);
-    Ok(ok(&DraftReport::new(&snapshot, &namespace, content.as_bytes(), caller, now_ms)))
+    Ok(ok(&DraftReport::new(&app.node, &namespace, content.as_bytes(), caller)))
 }
 
 /// Adds a freeze to a namespace's policy.

@@ -43,6 +43,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/access" Native call!(access::list, ACCESS), read(Area::Access);
     POST Root "/quorate/v1/access" Native call!(access::change, ACCESS), write(Area::Access);
     GET Root "/quorate/v1/access/clients" Native call!(access::count_clients, ACCESS), read(Area::Access);
+    POST Root "/quorate/v1/access/preview" Native call!(access::preview, ACCESS_PREVIEW), write(Area::Access);
     GET Root "/quorate/v1/access/refusals" Native call!(access::list_denials, ACCESS), read(Area::Access);
     GET Root "/quorate/v1/agent-cards/endpoints" Native call!(agent_endpoints::list, BARE_READ), AI_READ;
     GET Root "/quorate/v1/audit" Native call!(audit::list, AUDIT_LOG), read(Area::Audit);
@@ -233,6 +234,9 @@ const ACCESS: RouteOptions = RouteOptions {
     errors: ErrorFormat::Page,
     ..COMMAND
 };
+
+/// It needs the permission of the change itself, which does not include reading the records.
+const ACCESS_PREVIEW: RouteOptions = RouteOptions { body: BodyMode::Json, ..ACCESS };
 
 const AUDIT_LOG: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..ACCESS };
 

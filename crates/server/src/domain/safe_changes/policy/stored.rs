@@ -115,6 +115,13 @@ impl NamespacePolicy {
         }
     }
 
+    /// Returns the policy that a namespace would have with this content, or without a policy. It has
+    /// no revision.
+    pub(crate) fn draft(namespace: &str, content: Option<&[u8]>) -> Self {
+        let parsed = content.map_or_else(|| Arc::clone(&EMPTY), |it| Arc::new(parse_stored(it)));
+        Self { namespace: namespace.to_owned(), revision: None, parsed }
+    }
+
     /// Returns the revision of the policy's config, or `None` if the namespace has no policy.
     pub(crate) const fn revision(&self) -> Option<Revision> {
         self.revision

@@ -8,6 +8,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::access::counted_approvals;
 use super::decision::StartDecision;
 use super::decision_context::{decision_context, start_decision};
 use super::error::RolloutError;
@@ -182,7 +183,8 @@ impl ActionContext<'_> {
         let (transition, cause) = match action {
             RolloutAction::Approve => {
                 let person = self.caller.as_reviewer(rollout.person.as_ref())?;
-                if rollout.approvals.iter().any(|approval| approval.person.id == person.id) {
+                let counted = counted_approvals(self.state, rollout);
+                if counted.iter().any(|approval| approval.person.id == person.id) {
                     return Ok(None);
                 }
                 if state != RolloutState::Pending {
@@ -191,6 +193,8 @@ impl ActionContext<'_> {
                 if rollout.approvals.len() >= MAX_APPROVALS {
                     return Err(reject(format!("it already has {MAX_APPROVALS} approvals")));
                 }
+                // An LDAP user can take the place of a removed local user of the same name.
+                update.after.approvals.retain(|approval| approval.person.id != person.id);
                 update.after.approvals.push(Approval { person, time: context.date });
                 update.record_transition("approved", "approved", source.note.clone());
                 return Ok(Some(update));

@@ -1,12 +1,15 @@
-//! Reads the conditions outside a rollout's record from the node: the clocks and the policy.
+//! Reads the conditions outside a rollout's record from the node: the clocks, the policy, the
+//! configs and the access records.
 
+use quorate_core::command::ExpectedRevision;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
+use super::access::{counted_approvals, is_author_permitted};
 use super::decision::{
     DecisionContext, MAX_ACTIVE, MAX_CLUSTER_ACTIVE, StartConditions, StartDecision, decide_start,
 };
-use super::record::Rollout;
+use super::record::{CauseCode, Rollout, RolloutCause};
 use super::storage::RolloutPhase;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
@@ -37,14 +40,63 @@ pub(crate) fn required_approvals(state: &State, rollout: &Rollout) -> u32 {
 
 /// Decides whether a pending rollout starts now.
 pub(crate) fn start_decision(node: &Node, state: &State, rollout: &Rollout) -> StartDecision {
+    let required = required_approvals(state, rollout) as usize;
     let conditions = StartConditions {
         not_before: rollout.not_before,
         not_after: rollout.not_after,
-        is_approved: rollout.approvals.len() >= required_approvals(state, rollout) as usize,
+        is_approved: counted_approvals(state, rollout).len() >= required,
         is_staged: rollout.strategy.is_staged(),
         active: active_in(state, &rollout.namespace),
     };
     decide_start(&rollout.progress, &conditions, &decision_context(node, state, rollout))
+}
+
+/// Returns the reason that a rollout which is due cannot start.
+pub(super) fn start_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
+    access_conflict(state, rollout)
+        .or_else(|| key_conflict(state, rollout))
+        .or_else(|| policy_conflict(&NamespacePolicy::load(state, &rollout.namespace), rollout))
+}
+
+/// Returns the conflict if the author could no longer submit the rollout.
+fn access_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
+    (!is_author_permitted(state, rollout)).then(|| {
+        let message = format!(
+            "The author {:?} was removed or disabled, or no longer has permission to make this \
+             change. A user who has the permission can submit it again.",
+            rollout.author
+        );
+        RolloutCause::new(CauseCode::PolicyChanged, message)
+    })
+}
+
+/// Returns the conflict if a config has changed since the rollout was created, or is locked.
+pub(super) fn key_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
+    rollout.base_revisions().into_iter().find_map(|ExpectedRevision { key, revision }| {
+        let name = || key.parts().join("/");
+        if let Some(other) = state.rollout_of(&key) {
+            let message = format!("Config {} is locked by rollout {other}.", name());
+            return Some(RolloutCause::new(CauseCode::KeyInRollout, message));
+        }
+        (state.config(&key).map(|entry| entry.modify_revision()) != revision).then(|| {
+            let message = format!("Config {} changed after the rollout was created.", name());
+            RolloutCause::new(CauseCode::KeyChanged, message)
+        })
+    })
+}
+
+/// Returns the conflict if a policy requires another strategy than the rollout has.
+pub(super) fn policy_conflict(policy: &NamespacePolicy, rollout: &Rollout) -> Option<RolloutCause> {
+    let required = policy
+        .requirements(&rollout.keys(), rollout.updated)
+        .and_then(|_| policy.requirements(&rollout.stageable_keys(), rollout.updated));
+    let message = match required.map(|required| required.strategy) {
+        Ok(None) => return None,
+        Ok(Some(name)) if policy.strategy(&name) == Some(&rollout.strategy) => return None,
+        Ok(Some(name)) => format!("The policy changed, and now requires the strategy {name:?}."),
+        Err(violation) => format!("The policy changed: {violation}."),
+    };
+    Some(RolloutCause::new(CauseCode::PolicyChanged, message))
 }
 
 /// Returns the value of [`StartConditions::active`].

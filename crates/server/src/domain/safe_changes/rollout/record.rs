@@ -43,6 +43,8 @@ pub(crate) struct Rollout {
     pub(crate) strategy: Strategy,
     /// The number of approvals that the policy required at the creation or the start.
     pub(crate) required_approvals: u32,
+    /// While the rollout is pending, this includes approvals that no longer count: see
+    /// [`super::access::counted_approvals`].
     pub(crate) approvals: Vec<Approval>,
     pub(crate) progress: RolloutProgress,
     pub(crate) step_started: Option<u64>,

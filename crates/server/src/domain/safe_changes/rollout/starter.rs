@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::command::{ChangeItem, ExpectedRevision};
+use quorate_core::command::ChangeItem;
 use quorate_core::store::State;
 use tokio::time::{Instant, sleep};
 
 use super::decision::StartDecision;
-use super::decision_context::start_decision;
+use super::decision_context::{start_conflict, start_decision};
 use super::driver::RolloutDriver;
 use super::error::RolloutError;
 use super::gates::baseline::StepBaseline;
@@ -25,7 +25,6 @@ use crate::document::format::DocumentFormat;
 use crate::document::readers::count_added_keys;
 use crate::domain::config::atomic_changes;
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::strategy::step::cohort_rule;
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 
@@ -105,7 +104,7 @@ async fn decide(
             );
         }
     }
-    if let Some(cause) = key_conflict(state, rollout).or_else(|| policy_conflict(state, rollout)) {
+    if let Some(cause) = start_conflict(state, rollout) {
         return end(RolloutState::Conflicted, Some(cause));
     }
     if rollout.strategy.is_staged() {
@@ -196,34 +195,4 @@ async fn added_keys(state: &State, items: Vec<ChangeItem>) -> usize {
         added.sum()
     };
     tokio::task::spawn_blocking(count).await.unwrap_or_default()
-}
-
-/// Returns the conflict if a config has changed since the rollout was created, or is locked.
-fn key_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
-    rollout.base_revisions().into_iter().find_map(|ExpectedRevision { key, revision }| {
-        let name = || key.parts().join("/");
-        if let Some(other) = state.rollout_of(&key) {
-            let message = format!("Config {} is locked by rollout {other}.", name());
-            return Some(RolloutCause::new(CauseCode::KeyInRollout, message));
-        }
-        (state.config(&key).map(|entry| entry.modify_revision()) != revision).then(|| {
-            let message = format!("Config {} changed after the rollout was created.", name());
-            RolloutCause::new(CauseCode::KeyChanged, message)
-        })
-    })
-}
-
-/// Returns the conflict if the current policy requires another strategy than the rollout has.
-fn policy_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
-    let policy = NamespacePolicy::load(state, &rollout.namespace);
-    let required = policy
-        .requirements(&rollout.keys(), rollout.updated)
-        .and_then(|_| policy.requirements(&rollout.stageable_keys(), rollout.updated));
-    let message = match required.map(|required| required.strategy) {
-        Ok(None) => return None,
-        Ok(Some(name)) if policy.strategy(&name) == Some(&rollout.strategy) => return None,
-        Ok(Some(name)) => format!("The policy changed, and now requires the strategy {name:?}."),
-        Err(violation) => format!("The policy changed: {violation}."),
-    };
-    Some(RolloutCause::new(CauseCode::PolicyChanged, message))
 }

@@ -12,7 +12,7 @@ use super::progress::{PauseReason, RolloutState, Transition};
 use super::record::{PlannedOperation, Rollout, RolloutCause, RolloutWaiver, TimelineEntry};
 use super::selection::StepSelection;
 use super::storage::{self, RolloutPhase, StoredRollout};
-use super::unstaged;
+use super::{access, unstaged};
 use crate::domain::operation::kv;
 use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::domain::safe_changes::policy::freeze_end;
@@ -288,7 +288,14 @@ impl<'a> RolloutUpdate<'a> {
             event.actor.clone_from(&self.after.author);
             event.reason = Some(self.after.reason.clone()).filter(|reason| !reason.is_empty());
         }
+        if before.state == RolloutState::Pending && after.state != RolloutState::Pending {
+            let counted = access::counted_approvals(state, &self.before.rollout);
+            self.after.approvals = counted.into_iter().cloned().collect();
+        }
         transaction.kv = self.record_writes();
+        if before.state == RolloutState::Pending && publishes {
+            transaction.kv.extend(access::preconditions(state, &self.after));
+        }
         transaction.kv.extend(self.event.map(ring::append));
         Ok(transaction)
     }

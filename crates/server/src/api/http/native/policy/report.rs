@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use quorate_core::time::Revision;
+use quorate_raft::node::Node;
 use serde::Serialize;
 
 use crate::auth::{Action, Caller};
@@ -18,6 +19,7 @@ use crate::domain::safe_changes::policy::freeze_end;
 use crate::domain::safe_changes::policy::parser::parse_new;
 use crate::domain::safe_changes::policy::stored::{NamespacePolicy, Protection};
 use crate::domain::safe_changes::policy::violation::DirectWrite;
+use crate::domain::safe_changes::rollout::affected;
 use crate::domain::safe_changes::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/policy`.
@@ -119,7 +121,7 @@ impl<'a> PolicyReport<'a> {
 }
 
 /// The response of `POST /quorate/v1/policy/check`.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "PolicyCheck"))]
 pub(crate) struct DraftReport {
@@ -132,6 +134,10 @@ pub(crate) struct DraftReport {
     /// Present if publishing this content needs endFreeze, and the caller may publish it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     ends_freeze: bool,
+    /// Warnings about the rollouts that publishing this content would affect. Present if there are
+    /// any, and the caller may publish it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    rollout_warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -145,13 +151,9 @@ struct DraftError {
 }
 
 impl DraftReport {
-    pub(super) fn new(
-        snapshot: &QuerySnapshot,
-        namespace: &NamespaceId,
-        draft: &[u8],
-        caller: &Caller,
-        now_ms: u64,
-    ) -> Self {
+    pub(super) fn new(node: &Node, namespace: &NamespaceId, draft: &[u8], caller: &Caller) -> Self {
+        let snapshot = &QuerySnapshot::take(node);
+        let now_ms = node.date().0;
         let current = NamespacePolicy::at(snapshot, namespace.as_str());
         let approvals = current.approvals_to_publish(draft, now_ms);
         match parse_new(draft) {
@@ -171,12 +173,24 @@ impl DraftReport {
                     .is_ok_and(|key| caller.can_write(&key));
                 let ends_freeze = may_publish
                     && freeze_end::is_ended_by(snapshot, namespace.as_str(), draft, now_ms);
-                Self { valid: true, error: None, approvals, warnings, ends_freeze }
+                let rollout_warnings = if may_publish {
+                    affected::by_policy_change(node, caller, namespace.as_str(), Some(draft))
+                } else {
+                    Vec::new()
+                };
+                Self {
+                    valid: true,
+                    error: None,
+                    approvals,
+                    warnings,
+                    ends_freeze,
+                    rollout_warnings,
+                }
             }
             Err(InvalidPolicy { field, reason, position }) => {
                 let (line, column) = position.map(|it| (it.line, it.column)).unzip();
                 let error = Some(DraftError { field, message: reason, line, column });
-                Self { valid: false, error, approvals, warnings: Vec::new(), ends_freeze: false }
+                Self { valid: false, error, approvals, ..Self::default() }
             }
         }
     }

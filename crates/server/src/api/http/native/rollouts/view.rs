@@ -6,6 +6,7 @@ use crate::api::native_types::rollout::{RolloutChangeView, RolloutView, RolloutW
 use crate::auth::{Action, Allowed, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::masking::{self, ContentDiff, NamespaceSecrets, RevealAuditor};
+use crate::domain::safe_changes::rollout::access::{counted_approvals, is_author_permitted};
 use crate::domain::safe_changes::rollout::actions::ActionContext;
 use crate::domain::safe_changes::rollout::decision::{StartDecision, WaitReason};
 use crate::domain::safe_changes::rollout::decision_context::{required_approvals, start_decision};
@@ -55,7 +56,7 @@ pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> Rol
         strategy_name: rollout.strategy_name.clone(),
         strategy: rollout.strategy.clone(),
         required_approvals,
-        approvals: rollout.approvals.iter().map(approval).collect(),
+        approvals: counted_approvals(context.state, rollout).into_iter().map(approval).collect(),
         step: rollout.step(),
         step_started: rollout.step_started,
         bake_ends: rollout.bake_ends,
@@ -83,12 +84,13 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
         StartDecision::Start if has_external_gates => WaitReason::Gates,
         StartDecision::Start | StartDecision::Expire => WaitReason::Starting,
     };
-    let message = match code {
+    let mut message = match code {
         WaitReason::Restored => {
             "The cluster was restored from a backup. Resume or abort the rollout.".to_owned()
         }
         WaitReason::Approvals => {
-            format!("Waiting for approval: {} of {approvals} given.", rollout.approvals.len())
+            let given = counted_approvals(context.state, rollout).len();
+            format!("Waiting for approval: {given} of {approvals} given.")
         }
         WaitReason::Schedule => {
             format!("Scheduled for {}.", iso8601(rollout.not_before.unwrap_or_default()))
@@ -104,6 +106,9 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
         }
         WaitReason::Starting => "Waiting for the leader.".to_owned(),
     };
+    if !is_author_permitted(context.state, rollout) {
+        message += " The rollout will not start unless its author's access is restored.";
+    }
     RolloutWait { code, message }
 }
 

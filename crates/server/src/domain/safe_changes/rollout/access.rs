@@ -1,0 +1,164 @@
+//! Checks that the author and the reviewers of a pending rollout still have their permissions.
+
+use std::collections::BTreeSet;
+
+use quorate_core::key::NamespaceId;
+use quorate_core::model::kv::{KvOp, Mutation, Precondition};
+use quorate_core::store::State;
+
+use super::progress::RolloutState;
+use super::record::{Approval, Rollout};
+use crate::auth::authorization::reviewer::Person;
+use crate::auth::{Action, AiName};
+
+/// Maximum number of access records that a start expects to be unchanged. Users come before roles.
+const MAX_PRECONDITIONS: usize = 1000;
+
+/// Returns whether the author could still submit the rollout.
+pub(crate) fn is_author_permitted(state: &State, rollout: &Rollout) -> bool {
+    let Some(person) = &rollout.person else { return true };
+    let author = person.current_caller(state);
+    // Unlike an action on a rollout, a write to the AI registry needs no read permission.
+    let writes_name = |name: &String| {
+        NamespaceId::parse(&rollout.namespace)
+            .is_ok_and(|namespace| author.can_write(&AiName::new(namespace, name)))
+    };
+    rollout.registry_name.as_ref().is_some_and(writes_name)
+        || rollout.keys().iter().all(|key| author.can_write(key))
+}
+
+/// Returns the approvals that count. While a rollout is pending, their reviewers must still be able
+/// to give them. Afterward, its record has only those that counted.
+pub(crate) fn counted_approvals<'a>(state: &State, rollout: &'a Rollout) -> Vec<&'a Approval> {
+    let is_settled = rollout.progress.state != RolloutState::Pending;
+    let counts = |approval: &&Approval| is_settled || may_review(state, rollout, &approval.person);
+    rollout.approvals.iter().filter(counts).collect()
+}
+
+fn may_review(state: &State, rollout: &Rollout, person: &Person) -> bool {
+    let reviewer = person.current_caller(state);
+    let keys = rollout.keys();
+    rollout.is_granted_by_name(&reviewer, Action::Review)
+        || keys.iter().all(|key| reviewer.can_list_masked(key) && reviewer.can(key, Action::Review))
+}
+
+/// Returns the preconditions that reject a start if the permissions of the author or a reviewer have
+/// changed since `state`. Validation and the selection of clients can take seconds in between.
+pub(super) fn preconditions(state: &State, rollout: &Rollout) -> Vec<KvOp> {
+    let people = rollout.person.iter().chain(rollout.approvals.iter().map(|it| &it.person));
+    let keys: BTreeSet<_> = people.flat_map(|person| person.access_records(state)).collect();
+    let unchanged = keys.into_iter().filter_map(|key| {
+        let precondition = Precondition::Written(state.kv_entry(&key)?.modify_revision);
+        Some(KvOp { key, precondition, mutation: Mutation::Keep })
+    });
+    unchanged.take(MAX_PRECONDITIONS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::command::{Command, Outcome, Proposal, ProposalId};
+    use quorate_core::model::kv::{KvKey, OPERATIONS_LEVEL};
+    use quorate_core::store::Store;
+    use quorate_core::time::{Revision, Timestamp};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::auth::records::{mode_key, role_key, user_key};
+    use crate::domain::operation::kv;
+    use crate::domain::safe_changes::rollout::record::{PlannedChange, PlannedOperation};
+
+    fn apply(state: &mut State, command: Command) -> Outcome {
+        let revision = Revision(state.header().revision.0 + 1);
+        let store = Store::new(state.clone());
+        let proposal = Proposal { id: ProposalId::default(), time: Timestamp::at(0), command };
+        let applied = store.apply().proposal(revision, &proposal);
+        store.apply().set_applied(1, revision.0, revision);
+        *state = store.snapshot();
+        applied.reply.outcome
+    }
+
+    fn set(state: &mut State, key: KvKey, value: &Value) {
+        let write = KvOp { precondition: Precondition::Any, ..kv::put(key, value, None) };
+        assert_eq!(apply(state, Command::KvTransaction(vec![write])), Outcome::Done);
+    }
+
+    /// Returns a state in which `ada` has one permission.
+    fn with_permission(resource: &str, action: &str) -> State {
+        let mut state = State::default();
+        apply(&mut state, Command::RaiseLevel { level: OPERATIONS_LEVEL });
+        set(&mut state, mode_key(), &json!({"mode": "enforce"}));
+        set(&mut state, user_key("ada"), &json!({"roles": ["team"]}));
+        let role = json!({"permissions": [{"resource": resource, "action": action}]});
+        set(&mut state, role_key("team"), &role);
+        state
+    }
+
+    /// Returns a pending rollout that one person has both submitted and approved.
+    fn rollout(id: &str, name: &str, group: &str) -> Rollout {
+        let person = Person { id: id.to_owned(), name: name.to_owned() };
+        let change = PlannedChange {
+            group: group.to_owned(),
+            data_id: "app".to_owned(),
+            operation: PlannedOperation::Create,
+            r#type: "text".to_owned(),
+            base_revision: None,
+        };
+        Rollout {
+            namespace: "dev".to_owned(),
+            changes: vec![change],
+            approvals: vec![Approval { person: person.clone(), time: 0 }],
+            person: Some(person),
+            ..Rollout::default()
+        }
+    }
+
+    #[test]
+    fn author_and_reviewer_need_the_permissions_of_a_request() {
+        for (resource, action, group, registry_name, may_submit, may_approve) in [
+            ("dev:*:*", "w", "G", None, true, false),
+            ("dev:*:*", "v", "G", None, false, false),
+            ("dev:*:*", "mv", "G", None, false, true),
+            ("dev:*:*", "rv", "G", None, false, true),
+            ("prod:*:*", "rwv", "G", None, false, false),
+            ("dev:*:*", "rwv", "QUORATE", None, false, true),
+            ("dev:*:*", "a", "QUORATE", None, true, false),
+            ("dev:*:ai/weather", "w", "mcp-server", Some("weather"), true, false),
+            ("dev:*:ai/weather", "rv", "mcp-server", Some("weather"), false, true),
+            ("dev:*:ai/weather", "rwv", "mcp-server", Some("maps"), false, false),
+            ("dev:*:ai/weather", "rwv", "mcp-server", None, false, false),
+        ] {
+            let state = with_permission(resource, action);
+            let registry_name = registry_name.map(str::to_owned);
+            let rollout = Rollout { registry_name, ..rollout("user ada", "ada", group) };
+            let case = format!("{resource} {action} {group}");
+            assert_eq!(is_author_permitted(&state, &rollout), may_submit, "{case}");
+            assert_eq!(counted_approvals(&state, &rollout).len() == 1, may_approve, "{case}");
+        }
+    }
+
+    #[test]
+    fn external_users_stop_nothing_even_if_a_local_user_has_their_name() {
+        let state = with_permission("prod:*:*", "r");
+        for (id, name) in [("user ada", "staff Ada"), ("oidc https://id.example 7", "staff 7")] {
+            let rollout = rollout(id, name, "G");
+            assert!(is_author_permitted(&state, &rollout), "{id}");
+            assert_eq!(counted_approvals(&state, &rollout).len(), 1, "{id}");
+        }
+    }
+
+    #[test]
+    fn start_is_rejected_if_access_changed_after_the_decision() {
+        let decided = with_permission("dev:*:*", "rwv");
+        let start = preconditions(&decided, &rollout("user ada", "ada", "G"));
+        for (key, expected) in [
+            (user_key("ada"), Outcome::CasMismatch),
+            (role_key("team"), Outcome::CasMismatch),
+            (mode_key(), Outcome::CasMismatch),
+            (user_key("bob"), Outcome::Done),
+        ] {
+            let mut state = decided.clone();
+            set(&mut state, key, &json!({}));
+            assert_eq!(apply(&mut state, Command::KvTransaction(start.clone())), expected);
+        }
+    }
+}

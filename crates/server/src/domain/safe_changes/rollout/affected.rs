@@ -1,0 +1,172 @@
+//! Finds the rollouts that a withdrawal of access or a change of a policy would affect, by applying
+//! the controller's rules before and after it.
+
+use quorate_core::model::policy::is_policy_key;
+use quorate_core::store::State;
+use quorate_raft::node::Node;
+use serde::{Deserialize, Serialize};
+
+use super::access::{counted_approvals, is_author_permitted};
+use super::decision_context::{key_conflict, policy_conflict};
+use super::progress::{PauseReason, RolloutState};
+use super::record::Rollout;
+use super::storage::{RolloutPhase, StoredRollout};
+use crate::auth::Caller;
+use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::safe_changes::retention::namespace_of;
+
+/// The pending rollouts that a withdrawal of access would affect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
+pub struct AffectedRollouts {
+    /// The affected rollouts that the caller may see, oldest first.
+    pub rollouts: Vec<AffectedRollout>,
+    /// The number of other affected rollouts.
+    pub hidden: usize,
+}
+
+/// A pending rollout that would no longer start, or would lose an approval.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(!default))]
+pub struct AffectedRollout {
+    pub id: u64,
+    pub namespace: String,
+    pub author: String,
+    /// Whether the author could no longer submit the rollout, so that it would end as conflicted.
+    pub is_stopped: bool,
+    /// The reviewers whose approvals would no longer count.
+    pub lost_approvals: Vec<String>,
+}
+
+/// Returns the pending rollouts that the access records of `after` affect, compared with those of
+/// `before`. Blocking.
+pub(crate) fn by_access_change(before: &State, after: &State, caller: &Caller) -> AffectedRollouts {
+    let mut affected = AffectedRollouts::default();
+    for StoredRollout { rollout, .. } in RolloutPhase::Pending.rollouts(before) {
+        let is_stopped =
+            !is_author_permitted(after, &rollout) && is_author_permitted(before, &rollout);
+        let kept = counted_approvals(after, &rollout);
+        let lost = counted_approvals(before, &rollout).into_iter().filter(|it| !kept.contains(it));
+        let lost_approvals: Vec<_> = lost.map(|it| it.person.name.clone()).collect();
+        if !is_stopped && lost_approvals.is_empty() {
+            continue;
+        }
+        if rollout.is_listed_for(caller) {
+            let Rollout { id, namespace, author, .. } = rollout;
+            let row = AffectedRollout { id, namespace, author, is_stopped, lost_approvals };
+            affected.rollouts.push(row);
+        } else {
+            affected.hidden += 1;
+        }
+    }
+    affected
+}
+
+/// Returns warnings about the rollouts that are affected if a namespace's policy is replaced with
+/// `next`, or is removed. A policy that only requires more approvals or adds a freeze has none.
+pub(crate) fn by_policy_change(
+    node: &Node,
+    caller: &Caller,
+    namespace: &str,
+    next: Option<&[u8]>,
+) -> Vec<String> {
+    let state = node.store().snapshot();
+    let change = PolicyChange {
+        state: &state,
+        before: NamespacePolicy::load(&state, namespace),
+        after: NamespacePolicy::draft(namespace, next),
+        now_ms: node.date().0,
+    };
+    // Validation rejects an invalid policy.
+    if change.after.document().is_err() {
+        return Vec::new();
+    }
+    let phases = [RolloutPhase::Pending, RolloutPhase::Active];
+    let entries = phases.into_iter().flat_map(|phase| phase.entries(&state));
+    let own = entries.filter(|(_, entry)| namespace_of(&entry.value) == namespace);
+    let mut warnings = Vec::new();
+    let mut hidden = 0_usize;
+    for StoredRollout { rollout, .. } in own.filter_map(|(_, entry)| StoredRollout::decode(entry)) {
+        let Some(effect) = change.effect_on(&rollout) else { continue };
+        if rollout.is_listed_for(caller) {
+            warnings.push(format!("after this policy change, rollout {} {effect}", rollout.id));
+        } else {
+            hidden += 1;
+        }
+    }
+    if hidden > 0 {
+        let plural = if hidden == 1 { "" } else { "s" };
+        warnings.push(format!(
+            "this policy change affects {hidden} rollout{plural} that you cannot see"
+        ));
+    }
+    warnings
+}
+
+/// A namespace's policy before and after a change.
+struct PolicyChange<'a> {
+    state: &'a State,
+    before: NamespacePolicy,
+    after: NamespacePolicy,
+    now_ms: u64,
+}
+
+impl PolicyChange<'_> {
+    /// Describes the effect on an open rollout, as the predicate of a sentence about it.
+    fn effect_on(&self, rollout: &Rollout) -> Option<String> {
+        let keys = rollout.keys();
+        let due_ms = rollout.not_before.unwrap_or_default().max(self.now_ms);
+        // An invalid policy blocks a rollout like a freeze without an end.
+        let frozen_until = |policy: &NamespacePolicy| {
+            policy.freeze(&keys, due_ms).map_or(Some(u64::MAX), |it| it.map(|it| it.until_ms))
+        };
+        let freeze = frozen_until(&self.after);
+        let is_freeze_shorter = freeze < frozen_until(&self.before);
+        if rollout.progress.state != RolloutState::Pending {
+            let resumes = is_freeze_shorter && rollout.progress.pause == Some(PauseReason::Freeze);
+            let time = if freeze.is_none() { "at once" } else { "earlier" };
+            return resumes.then(|| format!("resumes {time}, because a freeze no longer holds it"));
+        }
+        // These cannot start under either policy. A rollout of the policy is the change itself, or
+        // is outdated by it.
+        if keys.iter().any(is_policy_key) || key_conflict(self.state, rollout).is_some() {
+            return None;
+        }
+        let had_conflict = policy_conflict(&self.before, rollout).is_some();
+        if policy_conflict(&self.after, rollout).is_some() {
+            let effect =
+                "ends as conflicted when it is due, because it lacks the required strategy";
+            return (!had_conflict).then(|| effect.to_owned());
+        }
+        let required = |policy: &NamespacePolicy| {
+            let required = policy.requirements(&keys, due_ms);
+            required.map_or(rollout.required_approvals, |it| it.approvals) as usize
+        };
+        let old = required(&self.before);
+        let new = required(&self.after);
+        let given = counted_approvals(self.state, rollout).len();
+        let mut effects = Vec::new();
+        if new < old && given < old {
+            effects.push(match new {
+                0 => "no longer needs approval".to_owned(),
+                1 => format!("needs 1 approval instead of {old}"),
+                _ => format!("needs {new} approvals instead of {old}"),
+            });
+        }
+        if is_freeze_shorter {
+            let effect = if freeze.is_none() { "no longer waits" } else { "waits less long" };
+            effects.push(format!("{effect} for a freeze"));
+        }
+        if had_conflict {
+            effects.push("no longer conflicts with the policy".to_owned());
+        }
+        if effects.is_empty() {
+            return None;
+        }
+        let is_ready = given >= new && freeze.is_none() && due_ms == self.now_ms;
+        let starts = is_ready && is_author_permitted(self.state, rollout);
+        Some(effects.join(" and ") + if starts { ", and can start at once" } else { "" })
+    }
+}

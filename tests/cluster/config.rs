@@ -2,6 +2,7 @@
 
 mod compare_and_set;
 mod gray_delivery;
+mod gray_quota;
 mod history;
 mod history_limits;
 mod kinds;

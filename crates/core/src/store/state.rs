@@ -211,6 +211,14 @@ impl State {
         self.grays.iter()
     }
 
+    /// Iterates over the config keys of one namespace that have gray releases.
+    pub fn gray_releases_in<'a>(
+        &'a self,
+        namespace: &NamespaceId,
+    ) -> impl Iterator<Item = (&'a GroupKey, &'a GrayReleases)> + use<'a> {
+        self.grays.range(GroupKey::namespace_start(namespace)..GroupKey::namespace_end(namespace))
+    }
+
     /// Returns all published versions of a config.
     #[must_use]
     pub fn published_versions(&self, key: &GroupKey) -> PublishedVersions {

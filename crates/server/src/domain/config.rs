@@ -228,10 +228,9 @@ pub(crate) async fn publish_and_wait(
 pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), OperationError> {
     check_fields(&request.metadata, &request.write_source)?;
     request.rule.as_ref().map_or(Ok(()), check_rule)?;
-    if request.rule.is_none() {
-        let content = (request.content.len(), request.md5);
-        capacity::check(node, &[(&request.key, Some(content))]).await?;
-    }
+    let PublishRequest { key, content, md5, rule, .. } = request;
+    let part = capacity::WritePart::publish(key, content.len(), *md5, rule.as_ref());
+    capacity::check(node, &[part]).await?;
     let (kind, data_key) = (request.published_type(node), &request.metadata.encrypted_data_key);
     content_check::check(node, &request.key, kind, &request.content, data_key).await
 }

@@ -1,5 +1,6 @@
 //! Quotas for namespaces and groups. There are no limits until an administrator sets them. They
-//! apply to formal configs, not to gray releases.
+//! bound all content that clients can receive: a data ID counts once if it has formal content or an
+//! active gray release, and the size limit applies to each of them.
 //!
 //! The node that receives a publish checks the quota before proposing it, so N concurrent publishes
 //! can exceed a quota by up to N configs.
@@ -7,9 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_core::command::ChangeItem;
+use quorate_core::command::{Cause, ChangeItem};
 use quorate_core::content::Md5;
 use quorate_core::key::{Group, GroupKey, NamespaceId, PUBLIC_NAMESPACE};
+use quorate_core::model::gray::{GrayReleases, GrayRule};
 use quorate_core::model::kv::{KvKey, SEPARATOR, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
@@ -76,20 +78,29 @@ impl CapacityOwner {
 
     /// Counts the configs that pass `filter`, up to `limit`.
     fn usage(&self, state: &State, limit: usize, filter: impl Fn(&GroupKey) -> bool) -> usize {
-        match self {
-            Self::Namespace(id) => {
-                state.configs_in(id).filter(|(key, _)| filter(key)).take(limit).count()
-            }
-            Self::Group(group) => {
-                let public = NamespaceId::public();
-                state
-                    .configs_in_group(&public, group)
-                    .filter(|(key, _)| filter(key))
-                    .take(limit)
-                    .count()
-            }
-        }
+        let public = NamespaceId::public();
+        let (namespace, group) = match self {
+            Self::Namespace(id) => (id, None),
+            Self::Group(group) => (&public, Some(group)),
+        };
+        let formal: Box<dyn Iterator<Item = _>> = match group {
+            Some(group) => Box::new(state.configs_in_group(namespace, group)),
+            None => Box::new(state.configs_in(namespace)),
+        };
+        let only_gray = state.gray_releases_in(namespace).filter(|(key, releases)| {
+            group.is_none_or(|group| group.as_str() == key.group())
+                && is_served(releases)
+                && state.config(key).is_none()
+        });
+        let keys = formal.map(|(key, _)| key).chain(only_gray.map(|(key, _)| key));
+        keys.filter(|key| filter(key)).take(limit).count()
     }
+}
+
+/// Returns whether a client can receive one of the releases. Deleting a config withdraws its releases,
+/// and so frees its place in the quota.
+fn is_served(releases: &GrayReleases) -> bool {
+    releases.iter().any(|release| release.is_active())
 }
 
 /// Returns the limits of a namespace or group, and the number of its configs that the caller may read.
@@ -134,17 +145,65 @@ pub(crate) async fn set(
     set.await.map(drop)
 }
 
-/// One write to check against the limits: a config's key, with the size and MD5 of its new content,
-/// or with `None` for a deletion.
-pub(crate) type WritePart<'a> = (&'a GroupKey, Option<(usize, Md5)>);
+/// One write to check against the limits.
+pub(crate) struct WritePart<'a> {
+    key: &'a GroupKey,
+    effect: WriteEffect<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum WriteEffect<'a> {
+    /// Sets the formal content or, with a rule, that of a gray release.
+    Publish { size: usize, md5: Md5, rule: Option<&'a GrayRule> },
+    /// Deletes the formal content. The rollback of a creation leaves the gray releases active.
+    Remove { keeps_releases: bool },
+}
+
+impl<'a> WritePart<'a> {
+    /// Returns the part that publishes formal content or, with a rule, a gray release.
+    pub(crate) const fn publish(
+        key: &'a GroupKey,
+        size: usize,
+        md5: Md5,
+        rule: Option<&'a GrayRule>,
+    ) -> Self {
+        Self { key, effect: WriteEffect::Publish { size, md5, rule } }
+    }
+
+    /// Returns whether the write publishes the content that its clients already receive.
+    fn is_unchanged(&self, state: &State) -> bool {
+        let WriteEffect::Publish { md5, rule, .. } = self.effect else { return false };
+        let Some(rule) = rule else {
+            return state.config(self.key).is_some_and(|existing| existing.md5() == md5);
+        };
+        let existing = state.gray_releases(self.key).and_then(|it| it.get(&rule.release_name()));
+        existing.is_some_and(|existing| existing.is_active() && existing.md5 == md5)
+    }
+
+    /// Returns the change in the number of configs: -1, 0 or 1.
+    fn added_configs(&self, state: &State) -> i64 {
+        let has_formal = state.config(self.key).is_some();
+        let has_gray = state.gray_releases(self.key).is_some_and(is_served);
+        match self.effect {
+            WriteEffect::Publish { .. } => i64::from(!has_formal && !has_gray),
+            WriteEffect::Remove { keeps_releases } => {
+                let stays_served = has_gray && keeps_releases;
+                -i64::from(has_formal && !stays_served)
+            }
+        }
+    }
+}
 
 /// Returns the [`WritePart`]s of an atomic change.
 pub(crate) fn parts(items: &[ChangeItem]) -> Vec<WritePart<'_>> {
-    let content = |item: &ChangeItem| match item {
-        ChangeItem::Publish(publish) => Some((publish.content.len(), publish.md5)),
-        ChangeItem::Remove(_) => None,
-    };
-    items.iter().map(|item| (item.key(), content(item))).collect()
+    let parts = items.iter().map(|item| match item {
+        ChangeItem::Publish(it) => WritePart::publish(&it.key, it.content.len(), it.md5, None),
+        ChangeItem::Remove(it) => {
+            let keeps_releases = matches!(it.cause, Cause::Rollback { .. });
+            WritePart { key: &it.key, effect: WriteEffect::Remove { keeps_releases } }
+        }
+    });
+    parts.collect()
 }
 
 /// Checks that one command's writes stay within the limits.
@@ -174,23 +233,23 @@ fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), OperationError
     // position in `parts` of the last write that adds one, which an error reports.
     let mut added: BTreeMap<CapacityOwner, (i64, u64)> = BTreeMap::new();
     let mut seen = BTreeSet::new();
-    for (number, (key, content)) in (1..).zip(parts) {
-        let (existing, is_first) = (state.config(key), seen.insert(*key));
+    for (number, part) in (1..).zip(parts) {
+        let is_first = seen.insert(part.key);
         // Unchanged content uses no additional capacity.
-        if content.is_some_and(|(_, md5)| existing.is_some_and(|existing| existing.md5() == md5)) {
+        if part.is_unchanged(state) {
             continue;
         }
-        for owner in CapacityOwner::for_key(key) {
+        let change = if is_first { part.added_configs(state) } else { 0 };
+        for owner in CapacityOwner::for_key(part.key) {
             let Some(capacity) = read(state, &owner) else { continue };
             let max = usize::try_from(capacity.max_size).unwrap_or(usize::MAX);
-            if max > 0 && content.is_some_and(|(size, _)| size > max) {
-                return Err(exceeded(ExceededCapacity::Size, number, key));
+            if max > 0 && matches!(part.effect, WriteEffect::Publish { size, .. } if size > max) {
+                return Err(exceeded(ExceededCapacity::Size, number, part.key));
             }
             let (added, last) = added.entry(owner).or_default();
-            match (content, existing) {
-                (Some(_), None) if is_first => (*added, *last) = (*added + 1, number),
-                (None, Some(_)) if is_first => *added -= 1,
-                _ => {}
+            *added += change;
+            if change > 0 {
+                *last = number;
             }
         }
     }
@@ -201,13 +260,13 @@ fn check_in(state: &State, parts: &[WritePart<'_>]) -> Result<(), OperationError
         }
         let max = usize::try_from(quota).unwrap_or(usize::MAX).saturating_add(1);
         let usage = i64::try_from(owner.usage(state, max, |_| true)).unwrap_or(i64::MAX);
-        let key = usize::try_from(last).ok().and_then(|last| parts.get(last.checked_sub(1)?));
-        if let Some((key, _)) = key.filter(|_| usage.saturating_add(added) > quota) {
+        let part = usize::try_from(last).ok().and_then(|last| parts.get(last.checked_sub(1)?));
+        if let Some(part) = part.filter(|_| usage.saturating_add(added) > quota) {
             let limit = match owner {
                 CapacityOwner::Namespace(_) => ExceededCapacity::NamespaceQuota,
                 CapacityOwner::Group(_) => ExceededCapacity::GroupQuota,
             };
-            return Err(exceeded(limit, last, key));
+            return Err(exceeded(limit, last, part.key));
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! - [`auth`], [`user`], [`role`], [`token`], [`issuer`], [`audit`]: the commands of these names.
 //! - [`session`]: `quorate login`, `logout`, `whoami` and `version`.
 //! - [`import`]: `quorate access import`.
-//! - [`listing`], [`revocation`]: print records, and confirm a change that disconnects clients.
+//! - [`listing`], [`revocation`]: print records, and report what a withdrawal of access affects.
 
 pub(super) mod audit;
 pub(super) mod auth;

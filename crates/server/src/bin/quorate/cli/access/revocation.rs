@@ -1,11 +1,13 @@
-//! Reports the clients that a change of a user would disconnect, and asks for confirmation.
+//! Reports the clients and rollouts that a withdrawal of access affects, and asks for confirmation.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use quorate::api::native_types::access::AccessChange;
 use quorate::codec::form::encoded;
 use quorate::domain::access::affected_clients::{AffectedClients, ClientCounts};
+use quorate::domain::safe_changes::rollout::affected::{AffectedRollout, AffectedRollouts};
 use tokio::time::timeout;
 
 use super::PATH;
@@ -16,27 +18,80 @@ use crate::terminal::prompt::prompt_choice;
 
 /// Maximum wait for the counts, because a revocation can be urgent.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum wait for the affected rollouts. The node first waits up to 1 s for the leader.
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The credentials that a change revokes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Revoked {
+enum Revoked {
     Password,
     All,
 }
 
-/// Prints the number of clients and instances that a change affects. Unless there are none, asks
-/// for confirmation if standard input and output are terminals and `--yes` was not passed.
+/// Prints the rollouts, clients and instances that a change of a user affects. Unless there are
+/// none, asks for confirmation if standard input and output are terminals and `--yes` was not passed.
 pub(super) async fn confirm(
     server: &ApiClient,
     user: &str,
-    revoked: Revoked,
+    change: &AccessChange,
     is_confirmed: bool,
 ) -> Result<()> {
+    let affects_any = if matches!(change, AccessChange::SetPassword { .. }) {
+        warn_about_clients(server, user, Revoked::Password).await
+    } else {
+        let (has_clients, has_rollouts) = tokio::join!(
+            warn_about_clients(server, user, Revoked::All),
+            warn_about_rollouts(server, change)
+        );
+        has_clients || has_rollouts
+    };
+    let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+    if affects_any && !is_confirmed && is_interactive {
+        ensure!(prompt_choice("Continue? [y/N]", "ny")? == 'y', "canceled; nothing was changed");
+    }
+    Ok(())
+}
+
+/// Names the pending rollouts that a withdrawal of access affects. Returns whether there may be any.
+pub(super) async fn warn_about_rollouts(server: &ApiClient, change: &AccessChange) -> bool {
+    let path = format!("{PATH}/preview");
+    let preview = timeout(PREVIEW_TIMEOUT, server.post_json(&path, change)).await;
+    let AffectedRollouts { rollouts, hidden } = match preview {
+        Ok(Ok(affected)) => affected,
+        // The change is about to fail in the same way, or the node's release lacks the route.
+        Ok(Err(error)) if error_status(&error).is_none_or(|status| status < 429) => return false,
+        Ok(Err(_)) | Err(_) => {
+            print_error("warning: cannot list the pending rollouts that this change affects");
+            return true;
+        }
+    };
+    for rollout in &rollouts {
+        print_error(&rollout_warning(rollout));
+    }
+    if hidden > 0 {
+        let count = pluralize(hidden, "pending rollout");
+        print_error(&format!("warning: this change affects {count} that you cannot see"));
+    }
+    hidden > 0 || !rollouts.is_empty()
+}
+
+fn rollout_warning(rollout: &AffectedRollout) -> String {
+    let AffectedRollout { id, namespace, author, is_stopped, lost_approvals } = rollout;
+    let mut effects = Vec::new();
+    if *is_stopped {
+        effects.push(format!("will not start, because its author {author:?} loses access"));
+    }
+    effects.extend(lost_approvals.iter().map(|user| format!("loses the approval of {user:?}")));
+    format!("warning: rollout {id} in namespace {namespace:?} {}", effects.join(", and "))
+}
+
+/// Prints the number of clients and instances that lose access. Returns whether there may be any.
+async fn warn_about_clients(server: &ApiClient, user: &str, revoked: Revoked) -> bool {
     let path = format!("{PATH}/clients?user={}", encoded(user));
     let affected = match timeout(COUNT_TIMEOUT, server.get_json::<AffectedClients>(&path)).await {
         Ok(Ok(affected)) => Some(affected),
         // The change is about to fail in the same way, and reports the error.
-        Ok(Err(error)) if matches!(error_status(&error), None | Some(403)) => return Ok(()),
+        Ok(Err(error)) if matches!(error_status(&error), None | Some(403)) => return false,
         // A node of an earlier release does not have the route.
         Ok(Err(_)) | Err(_) => None,
     };
@@ -44,13 +99,10 @@ pub(super) async fn confirm(
     let is_partial = affected.is_some_and(|it| it.is_partial);
     if counts == Some(ClientCounts::default()) && !is_partial {
         print_error("this change affects 0 connected clients and 0 instances");
-        return Ok(());
+        return false;
     }
     print_error(&warning(user, counts, is_partial, revoked));
-    if !is_confirmed && std::io::stdin().is_terminal() && std::io::stdout().is_terminal() {
-        ensure!(prompt_choice("Continue? [y/N]", "ny")? == 'y', "canceled; nothing was changed");
-    }
-    Ok(())
+    true
 }
 
 fn warning(user: &str, counts: Option<ClientCounts>, is_partial: bool, revoked: Revoked) -> String {

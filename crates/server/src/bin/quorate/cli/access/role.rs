@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use quorate::api::native_types::access::AccessChange;
 
 use super::listing::{self, AccessListing, not_found};
-use super::{ChangeMessages, apply, create_role};
+use super::{ChangeMessages, apply, create_role, revocation};
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 
@@ -95,7 +95,7 @@ impl ApiCommand for RoleCommand {
                          `quorate role list`"
                     ),
                 };
-                apply(ctx, AccessChange::Revoke { role, resource, action }, messages).await
+                withdraw(ctx, AccessChange::Revoke { role, resource, action }, messages).await
             }
             Self::Bind { role, user } => {
                 let messages = ChangeMessages {
@@ -111,15 +111,25 @@ impl ApiCommand for RoleCommand {
                         "role {role:?} not found on user {user:?}: see `quorate user list`"
                     ),
                 };
-                apply(ctx, AccessChange::Unbind { role, name: Some(user) }, messages).await
+                withdraw(ctx, AccessChange::Unbind { role, name: Some(user) }, messages).await
             }
             Self::Remove { role } => {
                 let messages = ChangeMessages {
                     success: format!("deleted role {role:?}"),
                     not_found: not_found("role", &role),
                 };
-                apply(ctx, AccessChange::Unbind { role, name: None }, messages).await
+                withdraw(ctx, AccessChange::Unbind { role, name: None }, messages).await
             }
         }
     }
+}
+
+/// Names the pending rollouts that a change affects, and then sends it.
+async fn withdraw(
+    ctx: &CommandContext,
+    change: AccessChange,
+    messages: ChangeMessages,
+) -> Result<String> {
+    revocation::warn_about_rollouts(&ctx.server, &change).await;
+    apply(ctx, change, messages).await
 }

@@ -8,7 +8,7 @@ use quorate::api::native_types::access::AccessChange;
 use quorate::settings::duration;
 
 use super::listing::{self, AccessListing, not_found};
-use super::revocation::{self, Revoked};
+use super::revocation;
 use super::role::RoleCommand;
 use super::{ChangeMessages, apply};
 use crate::cli::context::CommandContext;
@@ -89,7 +89,7 @@ pub(in crate::cli) enum UserCommand {
 /// The flag of the commands that revoke a user's credentials.
 #[derive(Debug, Clone, Copy, Args)]
 pub(in crate::cli) struct ConfirmationFlag {
-    /// Skip the confirmation prompt, which appears if the user has connected clients
+    /// Skip the confirmation prompt, which appears if the change affects connected clients or pending rollouts
     #[arg(short, long)]
     yes: bool,
 }
@@ -137,17 +137,17 @@ impl ApiCommand for UserCommand {
                 let messages = user_messages("changed the password of", &user);
                 let password = password.read()?;
                 let overlap_seconds = overlap.unwrap_or_default().as_secs();
+                let body =
+                    AccessChange::SetPassword { name: user.clone(), password, overlap_seconds };
                 if overlap_seconds == 0 {
-                    revocation::confirm(&ctx.server, &user, Revoked::Password, confirmation.yes)
-                        .await?;
+                    revocation::confirm(&ctx.server, &user, &body, confirmation.yes).await?;
                 }
-                let body = AccessChange::SetPassword { name: user, password, overlap_seconds };
                 apply(ctx, body, messages).await
             }
             Self::Disable { user, confirmation } => {
                 let messages = user_messages("disabled", &user);
-                revocation::confirm(&ctx.server, &user, Revoked::All, confirmation.yes).await?;
-                let body = AccessChange::SetDisabled { name: user, is_disabled: true };
+                let body = AccessChange::SetDisabled { name: user.clone(), is_disabled: true };
+                revocation::confirm(&ctx.server, &user, &body, confirmation.yes).await?;
                 apply(ctx, body, messages).await
             }
             Self::Enable { user } => {
@@ -157,8 +157,8 @@ impl ApiCommand for UserCommand {
             }
             Self::Remove { user, confirmation } => {
                 let messages = user_messages("deleted", &user);
-                revocation::confirm(&ctx.server, &user, Revoked::All, confirmation.yes).await?;
-                let body = AccessChange::RemoveUser { name: user };
+                let body = AccessChange::RemoveUser { name: user.clone() };
+                revocation::confirm(&ctx.server, &user, &body, confirmation.yes).await?;
                 apply(ctx, body, messages).await
             }
             Self::GrantRole { user, role } => RoleCommand::Bind { role, user }.perform(ctx).await,

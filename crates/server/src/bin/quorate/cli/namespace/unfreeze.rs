@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use quorate::api::native_types::config::ChangesResult;
+use quorate::api::native_types::policy::PolicyCheckResult;
 use quorate::api::native_types::rollout::RolloutView;
 use quorate::domain::safe_changes::policy::fields::parse_json;
 use quorate::domain::safe_changes::policy::parser::parse_freeze;
@@ -16,7 +17,7 @@ use crate::client::change_request::{CHANGES_PATH, ConfigChange, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, parse_response};
-use crate::terminal::output::{escape_control_chars, plain_text};
+use crate::terminal::output::{escape_control_chars, plain_text, print_error};
 
 #[derive(Debug, Clone, Args)]
 #[command(
@@ -49,7 +50,15 @@ impl UnfreezeArgs {
         let changes =
             [ConfigChange::from(publish(&name, &content, &FileMetadata::default(), &current))];
         let (note, emergency) = (self.note.text(), &self.note.emergency);
-        if emergency.is_some() || ctx.check_policy(id, &content).await?.approvals == 0 {
+        let check = match ctx.check_policy(id, &content).await {
+            // An emergency needs only the warnings, and must not fail without them.
+            Err(_) if emergency.is_some() => PolicyCheckResult::default(),
+            check => check?,
+        };
+        for warning in &check.rollout_warnings {
+            print_error(&format!("warning: {warning}"));
+        }
+        if emergency.is_some() || check.approvals == 0 {
             let request = json!({"changes": changes, "endFreeze": true, "note": note, "emergency": emergency});
             let result: Received<ChangesResult> =
                 ctx.server.post_json(CHANGES_PATH, &request).await?;

@@ -11,4 +11,5 @@ mod invalid_policies;
 mod lagging_follower;
 mod requests;
 mod strict_validation;
+mod withdrawn_access;
 mod write_routes;

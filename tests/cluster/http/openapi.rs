@@ -126,6 +126,9 @@ async fn access_and_login_routes_match_openapi() {
     assert_eq!(api.get("clients?client=dev").await["clients"][0]["problems"], 2);
     assert!(api.get("suggestion?namespace=dev&group=g&dataId=A").await["suggestion"].is_object());
     assert_eq!(api.get("access/clients?user=dev").await["isPartial"], false);
+    let removal = json!({"removeUser": {"name": "dev"}});
+    assert_eq!(api.post("access/preview", removal, 200).await["hidden"], 0);
+    api.post("access/preview", json!({"removeUser": {"name": "nacos"}}), 409).await;
     assert!(api.get("audit/check").await["nodes"][0].is_object());
     for change in [
         json!({"revokeToken": {"id": token}}),

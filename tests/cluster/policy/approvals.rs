@@ -179,7 +179,12 @@ async fn check_policy_changes(auth: &AuthCluster, users: &Users) {
         assert_error(&response, 409, "approval_required", "policy.json need 2 approvals");
     }
     let draft = admin.post("policy/check", &json!({"namespace": "dev", "content": weaker})).await;
-    assert_eq!(ok(&draft), json!({"valid": true, "error": null, "approvals": 2, "warnings": []}));
+    // The OIDC user's rollout has one approval.
+    let released = "after this policy change, rollout 2 needs 1 approval instead of 2, and can start \
+                    at once";
+    let expected = json!({"valid": true, "error": null, "approvals": 2, "warnings": [],
+        "rolloutWarnings": [released]});
+    assert_eq!(ok(&draft), expected);
     let weaken = json!({"changes": admin.changes("QUORATE", "policy.json", &weaker)});
     assert_eq!(users.author.post("rollouts", &weaken).await.status, 403, "needs administer");
 

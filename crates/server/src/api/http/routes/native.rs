@@ -235,7 +235,6 @@ const ACCESS: RouteOptions = RouteOptions {
     ..COMMAND
 };
 
-/// It needs the permission of the change itself, which does not include reading the records.
 const ACCESS_PREVIEW: RouteOptions = RouteOptions { body: BodyMode::Json, ..ACCESS };
 
 const AUDIT_LOG: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..ACCESS };

@@ -12,6 +12,8 @@
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
 //! - [`access`], [`affected`]: the current permissions of authors and reviewers, and the rollouts
 //!   that a change of access or of a policy would affect.
+//! - [`origin`]: the rollout that made a change in the history.
+//! - [`undo`]: the rollout whose revert can stand in for a rollback.
 //! - [`recovery`]: the clients after a rollback.
 //! - [`status`]: gate results, metrics and the alarm.
 
@@ -30,6 +32,7 @@ pub(crate) mod error;
 mod fleet;
 pub(crate) mod gates;
 pub(crate) mod open;
+pub(crate) mod origin;
 pub mod progress;
 pub mod query;
 pub mod record;
@@ -40,6 +43,7 @@ pub(crate) mod status;
 pub(crate) mod storage;
 #[cfg(test)]
 mod tests;
+pub(crate) mod undo;
 mod unstaged;
 mod update;
 mod warnings;

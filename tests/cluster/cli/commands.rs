@@ -200,8 +200,8 @@ async fn apply_and_import_sync_a_directory() {
         assert!(output.contains(want), "{output}");
     }
     // `quorate apply` wrote all its changes in one revision, so one rollback reverts them all.
-    let revision = output.trim().rsplit(' ').next().unwrap();
-    cli.run(&format!("config rollback --revision {revision}")).await;
+    let (_, undo) = output.trim().rsplit_once("to undo, run: quorate ").unwrap();
+    cli.run(undo).await;
     assert_eq!(cli.run("config get dev/orders/other.txt").await, "x");
 
     cli.run("config export ~/copy -n dev").await;

@@ -15,7 +15,7 @@ use super::team::{DevProcess, suggested};
 use crate::auth::fixture::AuthCluster;
 use crate::harness::Options;
 
-const REDELIVER: &str = "config rollback --redeliver";
+const REDELIVER: &str = "config revert --redeliver";
 
 /// Starts an application that, like the Java SDK, ignores the content that it last accepted.
 async fn start_app(operator: &Operator, is_healthy: &Arc<AtomicBool>) -> JoinSet<()> {

@@ -196,7 +196,7 @@ async fn open_rollouts_reveal_no_content() {
 
     let path = "/quorate/v1/configs/rollouts";
     let row = json!({"namespace": "dev", "group": "G", "dataId": "edited", "operation": "update",
-        "rollout": id, "state": "pending"});
+        "rollout": id, "state": "pending", "mayAbort": true});
     assert_eq!(ok(&masked.get(path).await), json!({"changes": [row]}));
     let outsider = admin.with_token(auth.token("one"));
     assert_eq!(ok(&outsider.get(path).await), json!({"changes": []}));

@@ -47,7 +47,7 @@ async fn invalid_policy_is_rejected_and_changes_nothing() {
     assert_eq!(caller.read(GROUP, "app").await, None);
 
     let blocked = caller.publish("staged", "x").await;
-    assert_error(&blocked, 409, "rollout_required", "--rollout");
+    assert_error(&blocked, 409, "rollout_required", "--request-approval");
     let details = "namespace=public&group=G&dataId=staged&strategy=standard";
     assert_eq!(blocked.header("quorate-error-details"), Some(details));
 }

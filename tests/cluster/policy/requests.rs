@@ -28,16 +28,17 @@ async fn blocked_change_succeeds_as_its_error_suggests() {
     check_later_policy(&admin, &author).await;
 
     let error = async |line: &str| run(&author, line).await.unwrap_err();
-    for (line, next_step) in [
-        ("config publish G/both", "`quorate config publish --rollout`"),
-        ("config publish G/staged", "`quorate config publish --rollout`"),
-        ("config publish G/restored", "`quorate config publish --rollout none`"),
-        ("config publish G/both-new", "`quorate config publish --rollout none`"),
-        ("config delete G/both", "`quorate config delete --rollout none`"),
-        ("config delete G/staged", "`quorate config delete --rollout none`"),
+    for line in [
+        "config publish G/both",
+        "config publish G/staged",
+        "config publish G/restored",
+        "config publish G/both-new",
+        "config delete G/both",
+        "config delete G/staged",
     ] {
         let error = error(line).await;
-        assert!(error.contains(next_step), "{line}: {error}");
+        assert!(error.contains("repeat the command with --request-approval"), "{line}: {error}");
+        run(&author, &format!("{line} --request-approval --dry-run")).await.unwrap();
     }
     let start = author.send("POST", &format!("{gray}&content=y"), &Value::Null).await;
     assert_error(&start, 409, "approval_required", "instead of a gray release");
@@ -45,7 +46,7 @@ async fn blocked_change_succeeds_as_its_error_suggests() {
     assert_error(&stop, 409, "approval_required", "gray stop --emergency");
 
     let restore = format!("config restore --to {target}");
-    assert!(error(&restore).await.contains("`quorate config restore --request-approval`"));
+    assert!(error(&restore).await.contains("repeat the command with --request-approval"));
     let submitted = run(&author, &format!("{restore} --request-approval --json")).await.unwrap();
     let submitted: Value = serde_json::from_str(&submitted).unwrap();
     let id = submitted["results"][0]["rollout"].as_u64().unwrap();

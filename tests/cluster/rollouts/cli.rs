@@ -149,9 +149,10 @@ async fn probe_flag_adds_gate_to_standard_or_file_and_rejects_other_strategies()
         (&*format!("{publish} --rollout none"), "has no steps"),
         (&*format!("{publish} --rollout slow"), &*advice),
         ("config publish G/new.yaml @/custom.json", &*advice),
-        ("config publish G/new.yaml @/custom.json --dry-run", "which the policy requires"),
     ] {
         assert_contains(&run(&format!("{line} --probe /health")).await.expect_failure(), &[cause]);
     }
+    let dry_run = run("config publish G/new.yaml @/custom.json --dry-run --probe /health").await;
+    assert!(!dry_run.success && dry_run.stdout.contains(&advice), "{dry_run:#?}");
     assert_eq!(client.read(&key).await.as_deref(), Some("v1"));
 }

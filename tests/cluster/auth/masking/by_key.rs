@@ -140,7 +140,7 @@ async fn namespaces_are_compared_with_their_profile_files_paired() {
     let promote = "config promote dev/k/orders-dev.yaml --to p1 --key size";
     let output = masked.cli("nacos", promote).await;
     let advice =
-        ": quorate config promote dev/k/orders-dev.yaml p1/k/orders-prod.yaml --key size\n";
+        ": quorate config promote dev/k/orders-dev.yaml p1/k/orders-prod.yaml --key size --server ";
     assert!(
         output.stderr.contains(advice) && output.stdout.contains("created p1/k/orders-dev.yaml"),
         "{output:#?}"

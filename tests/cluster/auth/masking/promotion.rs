@@ -54,7 +54,7 @@ async fn promotion_keeps_target_values_and_obeys_policy() {
     masked.put("tenant=prod&group=QUORATE&dataId=policy.json", policy).await;
     for flags in ["--all", "--all --dry-run", "--all --dry-run --json"] {
         masked
-            .assert_prints(&format!("{PROMOTE} {flags}"), "this command with `--rollout none`")
+            .assert_prints(&format!("{PROMOTE} {flags}"), "the command with --request-approval")
             .await;
     }
     let output = masked.cli("nacos", &format!("{PROMOTE} --all --rollout none --json")).await;

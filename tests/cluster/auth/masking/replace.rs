@@ -161,7 +161,7 @@ async fn replacement_follows_policies_and_is_never_split() {
     let texts = [
         "dev/k/a.yaml: open rollout 2 keeps",
         "rollout 2 conflicts",
-        "repeat this command with `--rollout",
+        "repeat the command with --request-approval",
     ];
     masked.expect_output("dev", &format!("{command} --dry-run"), 1, &texts).await;
     masked.expect_output("dev", &command, 1, &texts).await;

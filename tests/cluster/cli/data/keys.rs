@@ -20,7 +20,7 @@ async fn set_publishes_through_validation_and_policy() {
     cli.fails("config get a.yml --key typo", "does not exist").await;
     cli.fails("config set a.yml pool=10", "/pool").await;
     cli.publish("QUORATE/policy.json", r#"{"rules": [{"approvals": 1}]}"#).await;
-    cli.fails("config set a.yml pool=3", "this command with `--rollout").await;
+    cli.fails("config set a.yml pool=3", "the command with --request-approval").await;
     assert_eq!(cli.ok("config get a.yml --key pool").await, "2\n");
 }
 

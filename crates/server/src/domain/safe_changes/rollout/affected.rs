@@ -1,6 +1,7 @@
 //! Finds the rollouts that a withdrawal of access or a change of a policy would affect, by applying
 //! the controller's rules before and after it.
 
+use quorate_core::command::ChangeItem;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
@@ -62,6 +63,18 @@ pub(crate) fn by_access_change(before: &State, after: &State, caller: &Caller) -
         }
     }
     affected
+}
+
+/// Returns the warnings of [`by_policy_change`] for each policy among a write's changes.
+pub(crate) fn by_changes(node: &Node, caller: &Caller, items: &[ChangeItem]) -> Vec<String> {
+    let warnings = |item: &ChangeItem| {
+        let next = match item {
+            ChangeItem::Publish(publish) => Some(&*publish.content),
+            ChangeItem::Remove(_) => None,
+        };
+        by_policy_change(node, caller, item.key().namespace(), next)
+    };
+    items.iter().filter(|item| is_policy_key(item.key())).flat_map(warnings).collect()
 }
 
 /// Returns warnings about the rollouts that are affected if a namespace's policy is replaced with

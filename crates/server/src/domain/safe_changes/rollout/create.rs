@@ -160,7 +160,7 @@ pub(crate) async fn create(
     // The deadline is meant only for consensus, so extend it by the time spent on validation.
     let deadline = deadline + started.elapsed();
     let ((rollout, is_new), _) = compare_and_set(node, subject, deadline, decide).await?;
-    let warnings = warnings::collect(node, caller, &rollout).await;
+    let warnings = warnings::collect(node, caller, &rollout, &items).await;
     Ok(Created { rollout, is_new, warnings })
 }
 

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
-use quorate_core::model::policy::is_policy_key;
 use quorate_raft::node::Node;
 
 use super::affected;
 use super::progress::RolloutState;
-use super::record::{PlannedOperation, Rollout};
+use super::record::Rollout;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::{Action, Caller, Read};
 use crate::codec::date::iso8601;
@@ -24,7 +23,12 @@ use crate::platform::blocking;
 use crate::settings::units::format_duration;
 
 /// Returns the reasons a pending rollout may not behave as its author expects.
-pub(super) async fn collect(node: &Node, caller: &Caller, rollout: &Rollout) -> Vec<String> {
+pub(super) async fn collect(
+    node: &Node,
+    caller: &Caller,
+    rollout: &Rollout,
+    items: &[ChangeItem],
+) -> Vec<String> {
     if rollout.progress.state != RolloutState::Pending {
         return Vec::new();
     }
@@ -32,20 +36,7 @@ pub(super) async fn collect(node: &Node, caller: &Caller, rollout: &Rollout) -> 
     let warnings =
         listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
     let typos = rollout.strategy.gates.iter().filter_map(mistyped_placeholder);
-    warnings.chain(typos).chain(policy_effects(node, caller, rollout).unwrap_or_default()).collect()
-}
-
-/// Returns the effects on other rollouts, if this one changes or removes the policy.
-fn policy_effects(node: &Node, caller: &Caller, rollout: &Rollout) -> Option<Vec<String>> {
-    let index = rollout.keys().iter().position(is_policy_key)?;
-    let next = if rollout.changes.get(index)?.operation == PlannedOperation::Remove {
-        None
-    } else {
-        let items = storage::contents(&node.store().snapshot(), rollout.id)?;
-        let ChangeItem::Publish(publish) = items.get(index)? else { return None };
-        Some(publish.content.clone())
-    };
-    Some(affected::by_policy_change(node, caller, &rollout.namespace, next.as_deref()))
+    warnings.chain(typos).chain(affected::by_changes(node, caller, items)).collect()
 }
 
 /// Returns the last rollout that was rolled back with one of these contents, or that was reverted and

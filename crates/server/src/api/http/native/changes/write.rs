@@ -12,6 +12,7 @@ use crate::domain::config::listeners::Wait;
 use crate::domain::config::write_report;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
+use crate::domain::safe_changes::rollout::affected;
 use crate::domain::safe_changes::rollout::create::{self, Created, NewRollout, StrategyChoice};
 use crate::domain::safe_changes::rollout::error::RolloutError;
 
@@ -25,6 +26,7 @@ pub(super) async fn directly(
     let node = &request.app.node;
     let dry_run = options.mode == WriteMode::DryRun;
     let keys: Vec<_> = items.iter().map(|item| item.key().clone()).collect();
+    let warnings = affected::by_changes(node, request.caller(), &items);
     let (reply, listeners) =
         atomic_changes::change_and_wait(node, items, options, wait, request.app.deadline()).await?;
     let mut result = ChangesResult {
@@ -32,6 +34,7 @@ pub(super) async fn directly(
         changes: keys.len(),
         listeners,
         dry_run,
+        warnings,
         ..ChangesResult::default()
     };
     if !dry_run {

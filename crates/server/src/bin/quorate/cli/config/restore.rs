@@ -166,12 +166,10 @@ impl ConfigRestoreArgs {
         };
         let (results, text) = match submit(ctx, &mut run, submission).await? {
             Submitted::Unchanged => (Vec::new(), "no changes\n".to_owned()),
-            Submitted::Rehearsed(verdict) => match verdict.refusals.first() {
-                Some(refusal) => {
-                    bail!("the server would reject the restore: {}", refusal.describe())
-                }
-                None => (Vec::new(), format!("dry run: {changes} would be made\n")),
-            },
+            Submitted::Rehearsed(verdict) => {
+                verdict.check("restore")?;
+                (Vec::new(), format!("dry run: {changes} would be made\n"))
+            }
             Submitted::Requested(requested) => (requested.results, requested.output.text),
             Submitted::Written(written) => {
                 let summary = written.summary(run.plan.report.changes.len());

@@ -21,16 +21,14 @@ use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::redelivery;
 use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
-use crate::cli::safe_changes::submit::report::{
-    DryRunText, Submitted, UndoOutput, add_json_fields,
-};
+use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput, add_json_fields};
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::change_request::{ConfigChange, ConfigPublish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::response::ServerError;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
-    escape_control_chars, plain_text, pluralize, print_error, row, table,
+    escape_control_chars, plain_text, pluralize, print, print_error, row, table,
 };
 
 /// The explanation that an error gives when the server returns only some of a revision's history
@@ -155,14 +153,11 @@ impl RollbackArgs {
                 ctx.format_result(&ChangesResult::default(), text).into()
             }
             Submitted::Rehearsed(verdict) => {
-                let text = DryRunText {
-                    preview: &preview,
-                    noun: "change",
-                    effect: &format!("{count} would change"),
-                    changes: plan.steps.len(),
-                    json: json!(ChangesResult::default()),
-                };
-                verdict.output(ctx, text)
+                let text = format!("{preview}dry run: {count} would change\n");
+                verdict
+                    .check("revert")
+                    .inspect_err(|_| print(if ctx.is_json { "" } else { &preview }))?;
+                ctx.format_result(&ChangesResult::default(), text).into()
             }
             Submitted::Written(written) => {
                 let result = written.result();

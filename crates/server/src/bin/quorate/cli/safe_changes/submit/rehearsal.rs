@@ -46,12 +46,7 @@ impl Rehearsal<'_> {
         if self.is_dry_run {
             let denials = verdict.refusals.extract_if(.., |it| self.is_write_denial(&it.error));
             let denials: Vec<_> = denials.collect();
-            verdict.notes.extend(denials.first().map(|it| {
-                format!(
-                    "warning: this is only a preview, which you cannot apply: {}",
-                    it.error.message
-                )
-            }));
+            verdict.notes.extend(denials.first().map(|denial| preview_warning(denial, batches)));
         }
         Ok(verdict)
     }
@@ -175,6 +170,16 @@ impl Rehearsal<'_> {
                 Some(_) | None => true,
             }
     }
+}
+
+fn preview_warning(denial: &Refusal, batches: &[PlannedBatch<'_>]) -> String {
+    let names: Vec<_> = batches.iter().flat_map(PlannedBatch::names).collect();
+    let name = denial.name.as_ref().or(names.first().filter(|_| names.len() == 1));
+    let subject = name.map_or_else(|| "these configurations".to_owned(), ResourceName::to_string);
+    format!(
+        "warning: this is only a preview, because you lack the permission to write {subject}: {}",
+        denial.error.message
+    )
 }
 
 /// Returns whether an error is the server's verdict on the change, and not a failure to give one.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::shell;
@@ -54,6 +54,12 @@ pub(in crate::cli) struct DryRunText<'a> {
 }
 
 impl Verdict {
+    /// Fails with the first refusal, for a command whose output has no place for one.
+    pub(in crate::cli) fn check(&self, noun: &str) -> Result<()> {
+        let Some(refusal) = self.refusals.first() else { return Ok(()) };
+        bail!("the server would reject the {noun}: {}", refusal.describe())
+    }
+
     /// Returns the output of a dry run, which fails if the real command would.
     pub(in crate::cli) fn output(
         &self,

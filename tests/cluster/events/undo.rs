@@ -137,10 +137,16 @@ async fn undo_restores_exact_bytes_and_offers_only_harmless_redelivery() {
     let again = "config publish dev/g/web.yaml --rollout standard --dry-run";
     assert_contains(&operator.as_dev(again, "a: 3").await, &["rollout 1 had the same content"]);
     operator.ok("namespace freeze dev --for 1h").await;
-    let frozen = operator.run_as("dev", suggested(&text, REDELIVER), "").await.expect_failure();
-    assert_contains(&frozen, &["frozen"]);
-    assert!(!operator.as_dev("rollout show 1", "").await.contains(REDELIVER));
-    operator.ok(suggested(&operator.ok("rollout show 1").await, REDELIVER)).await;
+    assert_contains(&operator.as_dev("rollout show 1", "").await, &[REDELIVER]);
+    operator.as_dev(suggested(&text, REDELIVER), "").await;
+    assert_eq!(app.listen("web.yaml").await, "a: 1\n\n");
+
+    // Only a rollout's revert is exempt from the freeze.
+    let text = operator.ok("config revert dev/g/web.yaml --emergency outage --json").await;
+    let revision = serde_json::from_str::<serde_json::Value>(&text).unwrap()["revision"].clone();
+    let redeliver = format!("{REDELIVER} {revision}");
+    assert_contains(&operator.run_as("dev", &redeliver, "").await.expect_failure(), &["frozen"]);
+    operator.ok(&format!("{redeliver} --emergency outage")).await;
     assert_eq!(app.listen("web.yaml").await, "a: 1\n\n");
 }
 

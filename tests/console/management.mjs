@@ -35,15 +35,21 @@ export async function assertAccessible(page) {
   assert.equal(overflow, 0);
 }
 
-/** Sends a JSON request as the administrator. It must succeed. */
-export async function sendJson(server, method, path, json) {
-  const headers = { Authorization: `Bearer ${await server.logIn()}`, "Content-Type": "application/json" };
+/** Sends a JSON request, by default as the administrator. It must succeed. */
+export async function sendJson(server, method, path, json, token) {
+  const headers = { Authorization: `Bearer ${token ?? (await server.logIn())}`, "Content-Type": "application/json" };
   const response = await fetch(server.address + path, { method, headers, body: JSON.stringify(json) });
   assert.ok(response.ok, `${path}: ${response.status} ${await response.clone().text()}`);
   return response.json();
 }
 
 export const postJson = (server, path, json) => sendJson(server, "POST", path, json);
+
+/** Sends a JSON request as a user from `createUser`. */
+export async function postAs(server, username, path, json) {
+  const login = await server.request("POST", "/v3/auth/user/login", { username, password: PASSWORD });
+  return sendJson(server, "POST", path, json, JSON.parse(login).accessToken);
+}
 
 /** Waits until all nodes are voters and the cluster accepts the commands of this release. */
 export async function waitForRollouts(server) {

@@ -51,7 +51,6 @@ test("restoring a version restores its data key and application", async () => {
   await world.server.publish("cipher-a", "first", of("1"));
   await world.server.publish("cipher-a", "second", of("2"));
   const { page, close } = await world.enter("/console/config?group=DEFAULT_GROUP&id=cipher-a&tab=history");
-  await page.getByRole("button", { name: "Reveal" }).click();
   await page.getByRole("button", { name: /^Revision \d+ Created/ }).click();
   await page.getByRole("button", { name: "Roll back to this version" }).click();
   const dialog = review(page);
@@ -197,7 +196,7 @@ test("reviewing an old version does not replace the draft", async () => {
   await page.getByRole("button", { name: "Roll back to this version" }).click();
   const dialog = review(page);
   await dialog.getByText("first").waitFor();
-  await page.goBack();
+  await page.keyboard.press("Escape");
   await dialog.waitFor({ state: "detached" });
   await page.getByRole("link", { name: "Content", exact: true }).click();
   await write(page, editor(page, "left.txt"), "third");

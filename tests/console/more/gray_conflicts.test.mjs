@@ -50,11 +50,11 @@ test("promotion merges versions that were published during the gray release, als
   const { type, desc, configTags } = await world.live("merged.yaml");
   assert.deepEqual([type, desc, configTags], ["yaml", "new words", "t1"]);
   assert.equal(await button(page, "Review and publish").count(), 0);
-  // Undo reverts only the promoted change.
+  // Undo does not discard a later change.
   await publishTheirs("merged.yaml", "a: 2\nb: LATER\n");
   await button(page, "Undo").click();
-  await confirm(dialog, "Roll back");
-  assert.equal((await world.live("merged.yaml")).content, "a: 1\nb: LATER\n");
+  await dialog.getByText("a later change would be lost").waitFor();
+  assert.ok(await button(dialog, "Roll back").isDisabled());
   await end();
 });
 

@@ -69,9 +69,10 @@ test("a gray release opens from the Changes page and restores only its content",
   await left.getByText("second gray").waitFor();
   await right.getByText("for all").waitFor();
   await grayEntries.nth(1).click();
-  await page.getByRole("button", { name: "Roll back to this version" }).click();
+  await page.getByRole("button", { name: "Edit as a draft" }).click();
+  await page.getByRole("button", { name: "Review and publish" }).click();
   await review(page).getByText("second gray").waitFor();
-  await review(page).getByRole("button", { name: "Roll back" }).click();
+  await review(page).getByRole("button", { name: "Publish" }).click();
   await review(page).waitFor({ state: "detached" });
   const { content, type, desc } = await world.live("gray.txt");
   assert.deepEqual([content, type, desc], ["second gray", "yaml", "kept"]);

@@ -163,15 +163,16 @@ test("a freeze that starts during the review does not replace the chosen method"
   await close();
 });
 
-test("several drafts become one request, and undoing a protected change is blocked", async () => {
+test("several drafts become one request, and undoing a protected change needs approval", async () => {
   await prepare("batch");
   await server.publish("other.yaml", "a: 1\n", { namespaceId: "batch", type: "yaml" });
   await server.publish("other.yaml", "a: 2\n", { namespaceId: "batch", type: "yaml" });
   await server.publish("policy.json", '{"rules":[{"approvals":1}]}', { namespaceId: "batch", groupName: "QUORATE" });
   const { page, close } = await enterAs(world, "author", "/console/changes?ns=batch");
   await button(page.getByRole("row", { name: /other\.yaml.*Updated/ }), "Roll back").click();
-  await page.getByRole("dialog").getByText("To request it, roll back or delete").waitFor();
-  assert.ok(await button(page.getByRole("dialog"), "Roll back").isDisabled());
+  await page.getByRole("dialog").getByText("The policy requires approval by another user.").waitFor();
+  assert.ok(await button(page.getByRole("dialog"), "Request approval").isEnabled());
+  assert.equal(await button(page.getByRole("dialog"), "Roll back").count(), 0);
   for (const id of ["app.yaml", "other.yaml"]) {
     await page.goto(configUrl(id, "&ns=batch"));
     await write(page, editor(page, id), "edited: true\n");

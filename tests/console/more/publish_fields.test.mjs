@@ -89,7 +89,9 @@ test("the extension decides the format, unless the user chooses text for this ed
     await box.getByText(way).waitFor();
   }
   await button(page, "Undo").last().click();
-  assert.equal((await send(page, /^(Roll back|Overwrite)$/)).type, "text");
+  await confirm(page.getByRole("dialog"), "Roll back");
+  const { content, type } = await world.live("chosen.yaml");
+  assert.deepEqual([content, type], ["gray: [", "text"]);
   await close();
 });
 

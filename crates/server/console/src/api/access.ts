@@ -45,6 +45,10 @@ export async function changeAccess<Change extends AccessChange>(
   return result;
 }
 
+/** Returns the pending rollouts that a withdrawal of access would affect. Changes nothing. */
+export const previewAccessChange = (json: AccessChange, signal: AbortSignal): Promise<Schemas["AffectedRollouts"]> =>
+  requestJson("POST", `${PATH}/preview`, { json, signal });
+
 export type ClientCounts = Schemas["ClientCounts"];
 
 /** The connected clients of a user, and the instances that they have registered. */

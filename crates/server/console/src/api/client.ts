@@ -36,9 +36,13 @@ export const isNotFound = (error: unknown): boolean => error instanceof ApiError
 export const hasErrorCode = (error: unknown, ...codes: ErrorCode[]): error is ApiError =>
   error instanceof ApiError && codes.some((code) => code === error.errorCode);
 export const isPermissionDenied = (error: unknown): boolean => hasErrorCode(error, "permission_denied", "local_only");
+export const isPolicyRejection = (error: unknown): error is ApiError =>
+  hasErrorCode(error, "approval_required", "rollout_required", "frozen", "policy_invalid");
 /** Returns whether a policy or a running rollout rejected a write. */
-export const isBlockedWrite = (error: unknown): boolean =>
-  hasErrorCode(error, "approval_required", "rollout_required", "frozen", "policy_invalid", "in_rollout");
+export const isBlockedWrite = (error: unknown): boolean => isPolicyRejection(error) || hasErrorCode(error, "in_rollout");
+/** Returns whether a node of an older release rejected a request field. No code identifies that. */
+export const isOlderNode = (error: unknown): boolean =>
+  hasErrorCode(error, "invalid_request") && /unknown field|dryRun requires/.test(error.message);
 export const isQuorumError = (error: unknown): boolean => hasErrorCode(error, "no_leader", "no_quorum");
 export const isUnreachable = (error: unknown): boolean => hasErrorCode(error, "unreachable");
 export const isAlreadyExists = (error: unknown): boolean => hasErrorCode(error, "already_exists");

@@ -1,4 +1,4 @@
-// Config API: list, read, publish, delete, roll back and check syntax.
+// Config API: list, read, publish, delete and check syntax.
 
 import { t } from "../i18n.ts";
 import type { ContentWarning } from "./content_warnings.ts";
@@ -220,28 +220,8 @@ export async function applyChanges(
   return response.revision;
 }
 
-/**
- * Rolls back all changes of a revision, or the change of one history record, or redelivers the content that a
- * revision restored. Returns the new revision.
- *
- * @throws {ApiError} a conflict (`isConflict`) if a config has changed since
- */
-export async function rollBack(
-  target: { revision: number } | { history: number } | { redeliver: number },
-  note = "",
-  emergency?: string,
-): Promise<number> {
-  const json = { ...target, note: note || undefined, emergency };
-  const response = await requestJson("POST", "/quorate/v1/changes/rollback", { json });
-  noteOmissions(response.omissions);
-  return response.revision;
-}
-
-export type Redelivery = Schemas["Redelivery"];
-
-/** Returns the clients that a rollback reached, and whether its content can be redelivered. Writes nothing. */
-export const planRedelivery = (revision: number, signal: AbortSignal) =>
-  requestJson("POST", "/quorate/v1/changes/rollback", { json: { redeliver: revision, dryRun: true }, signal });
+/** The reason for an emergency in a dry run, which the server requires but does not record. */
+export const DRY_RUN_REASON = "dry run";
 
 export interface SyntaxProblem {
   line: number;

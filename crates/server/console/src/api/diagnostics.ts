@@ -1,4 +1,4 @@
-// Translates syntax errors and access warnings. The server sends them without a code, so they are matched by text.
+// Translates syntax errors and warnings. The server sends them without a code, so they are matched by text.
 // Text that matches no pattern is shown unchanged.
 
 import { type MessageKey, t } from "../i18n.ts";
@@ -38,7 +38,7 @@ const SYNTAX_ERRORS: readonly MessagePattern[] = [
   { key: "syntaxExpected", pattern: /expected (?<token>['`].['`])$/ },
 ];
 
-const ACCESS_WARNINGS: readonly MessagePattern[] = [
+const WARNINGS: readonly MessagePattern[] = [
   { key: "warningEmptyRole", pattern: /^role (?<role>\S+) has no permissions/ },
   { key: "warningRoleCase", pattern: /^role (?<name>\S+) differs from role (?<other>\S+) only in case/ },
   { key: "warningNamespaceCase", pattern: /^namespace (?<name>\S+) differs from namespace (?<other>\S+) only in case/ },
@@ -46,6 +46,10 @@ const ACCESS_WARNINGS: readonly MessagePattern[] = [
   { key: "warningDiscovery", pattern: /^the issuer was added, .*? discovery succeeds: (?<reason>.+)$/s },
   { key: "warningNoEndpoints", pattern: /^browser login will fail: the provider has no authorization/ },
   { key: "warningOfflineAccess", pattern: /^the provider does not list the offline_access scope/ },
+  { key: "warningStarts", pattern: /^after .* rollout (?<id>\d+) no longer needs approval, and can start at once$/ },
+  { key: "warningNoApproval", pattern: /^after .* rollout (?<id>\d+) no longer needs approval$/ },
+  { key: "warningFewerApprovals", pattern: /^after .* rollout (?<id>\d+) needs (?<n>\d+) \w+ instead of \d+$/ },
+  { key: "affectedHidden", pattern: /^this policy change affects (?<n>\d+) rollouts? that you cannot see$/ },
 ];
 
 /** Returns the message of the first pattern that matches. */
@@ -63,4 +67,4 @@ export const explainSyntaxError = (text: string): string =>
     ? t("syntaxJsonComment")
     : translate(SYNTAX_ERRORS, text.replace(/^invalid \w+: /, ""));
 
-export const translateAccessWarning = (text: string): string => translate(ACCESS_WARNINGS, text);
+export const translateWarning = (text: string): string => translate(WARNINGS, text);

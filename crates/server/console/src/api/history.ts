@@ -29,11 +29,13 @@ export interface Change extends ConfigKey {
   grayName: string | null;
   note: string;
   touched?: WireChange["touched"];
+  /** The retained rollout that published the change. */
+  rollout?: WireChange["rollout"];
 }
 
 type WireChange = Schemas["History"]["records"][number];
 
-const OPERATIONS = { create: "created", update: "updated", remove: "deleted" } as const;
+export const OPERATIONS = { create: "created", update: "updated", remove: "deleted" } as const;
 
 const toChange = ({ id, dataId, cause, operation, user, address, note, ...same }: WireChange): Change => ({
   ...same,

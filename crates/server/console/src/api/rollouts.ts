@@ -78,12 +78,18 @@ export async function getRolloutDiff(id: number, reveal: boolean, signal?: Abort
 /** The number of rollouts that this tab has acted on. The server sends the console no events for rollouts. */
 export const rolloutActionCount = createSignal(0);
 
-export async function actOnRollout(id: number, action: RolloutAction, reason = "", skipsSteps = false): Promise<void> {
-  await requestJson("POST", `${PATH}/{id}/${action}`, {
+export async function actOnRollout(
+  id: number,
+  action: RolloutAction,
+  reason = "",
+  skipsSteps = false,
+): Promise<Rollout> {
+  const rollout = await requestJson("POST", `${PATH}/{id}/${action}`, {
     path: { id },
     json: { reason: reason || undefined, skipSteps: skipsSteps || undefined },
   });
   rolloutActionCount.value += 1;
+  return rollout;
 }
 
 /** Steps whose bake times are durations such as `5m`. */

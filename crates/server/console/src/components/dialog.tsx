@@ -104,6 +104,8 @@ export interface FormDialogProps {
   isWide?: boolean;
   isDangerous?: boolean;
   isReady?: boolean;
+  /** A second button, which submits the dialog in another way. */
+  otherAction?: { label: string; isReady: boolean; onDone: () => Promise<void> } | undefined;
   /** Runs before `onDone`. If it returns false, `onDone` does not run and the dialog stays open. */
   confirm?: (() => Promise<boolean>) | undefined;
   /** Runs on submit. The dialog closes on success and shows the error on failure. */
@@ -117,16 +119,17 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
   const { title, action, isWide = false, isDangerous = false, isReady = true, onDone, onClose, children } = props;
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState("");
-  const run = async (): Promise<void> => {
+  const { otherAction } = props;
+  const run = async (act: () => Promise<void>): Promise<void> => {
     if (props.confirm !== undefined && !(await props.confirm())) return setBusy(false);
-    await onDone();
+    await act();
     onClose();
   };
-  const submit = (event: Event) => {
+  const submit = (event: Event, act = onDone) => {
     event.preventDefault();
     setBusy(true);
     setError("");
-    run().catch((cause: unknown) => {
+    run(act).catch((cause: unknown) => {
       setError(errorMessage(cause));
       setBusy(false);
     });
@@ -149,6 +152,16 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
           <button type="button" class="button" onClick={onClose}>
             {t("cancel")}
           </button>
+          {otherAction !== undefined && (
+            <button
+              type="button"
+              class="button danger-outline"
+              disabled={isBusy || !otherAction.isReady}
+              onClick={(event) => event.detail <= 1 && submit(event, otherAction.onDone)}
+            >
+              {otherAction.label}
+            </button>
+          )}
           <button
             type="submit"
             class={isDangerous ? "button danger" : "button primary"}

@@ -46,7 +46,6 @@ export const AI_REGISTRY = {
   ],
   aiRequested: ["The change to {name} was submitted as a rollout.", "{name} 的变更已提交为发布单。"],
   aiRequestReason: ["Reason for the change", "变更原因"],
-  aiEmergency: ["Emergency: bypass the policy", "紧急发布：绕过发布策略"],
   aiVersionRule: ["Use at most 64 letters, digits and . _ : + -", "最多 64 个字符，只能包含字母、数字和 . _ : + -"],
   aiVersionExists: [
     "Version {version} already exists. Enter another version.",

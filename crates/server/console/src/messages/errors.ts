@@ -44,6 +44,10 @@ export const ERRORS = {
     "This operation requires feature level {required}, but the cluster is at level {current}. Upgrade all nodes first.",
     "此操作需要功能级别 {required}，而集群当前为 {current}。请先升级所有节点。",
   ],
+  errorOlderNode: [
+    "The node runs an older release that does not support this request.",
+    "节点版本较旧，不支持此请求。",
+  ],
   errorUnavailable: ["Temporarily unavailable: {reason}", "服务暂时不可用：{reason}"],
   errorConflict: ["Conflict: {reason}", "操作冲突：{reason}"],
   errorNotFound: ["Not found: {reason}", "资源不存在：{reason}"],
@@ -107,6 +111,10 @@ export const ERRORS = {
   errorInRollout: [
     "Rollout #{rollout} is in progress and blocks other changes. Wait for it to complete, or abort it.",
     "发布单 #{rollout} 正在进行，期间不能提交其他变更。请等待其完成，或将其中止。",
+  ],
+  errorOpenRollout: [
+    "Rollout #{rollout} also changes this configuration. Wait for it to end, or abort it.",
+    "发布单 #{rollout} 也将变更此配置。请等待其完成，或将其中止。",
   ],
   errorRolloutState: ["The rollout does not allow this action now: {reason}", "发布单当前不允许此操作：{reason}"],
   errorCursorExpired: ["The events since that point are no longer retained.", "该位置之后的事件已不再保留。"],

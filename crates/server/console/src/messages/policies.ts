@@ -90,10 +90,6 @@ export const POLICIES = {
     "Publish the change as a staged rollout instead of a gray release.",
     "请改用分批发布，而不是灰度发布。",
   ],
-  undoNeedsRollout: [
-    "To request it, roll back or delete on the configuration's own page.",
-    "请在该配置的页面中回滚或删除，以提交申请。",
-  ],
 
   policyApply: ["Apply", "应用"],
   strategyAdd: ["Add strategy", "添加分批方案"],

@@ -207,6 +207,7 @@ export const PUBLISHING = {
   changeRevision: ["Revision", "版本号"],
   changeAuthor: ["Author", "操作人"],
   changeSource: ["Source address", "来源 IP"],
+  changeOrigin: ["Published with", "发布方式"],
   changeNote: ["Note", "备注"],
   revisionNumber: ["Revision {revision}", "版本 {revision}"],
   operation_created: ["Created", "新建"],
@@ -230,6 +231,7 @@ export const PUBLISHING = {
 
   undo: ["Undo", "撤销"],
   rollBack: ["Roll back", "回滚"],
+  rollBackChange: ["Roll back this change", "回滚此变更"],
   rollBackToThis: ["Roll back to this version", "回滚到此版本"],
   rollBackTitle: ["Roll back {name} in {namespace}", "回滚 {namespace} 中的 {name}"],
   rolledBackOne: ["Rolled back {name} in {namespace}.", "已回滚 {namespace} 中的 {name}。"],

@@ -3,11 +3,12 @@
 import type { ComponentChildren, JSX } from "preact";
 
 import { type Access, type AccessChange, changeAccess } from "../../api/access.ts";
-import { translateAccessWarning } from "../../api/diagnostics.ts";
+import { translateWarning } from "../../api/diagnostics.ts";
 import type { Exact } from "../../api/exact.ts";
 import { FormDialog, type FormDialogProps } from "../../components/dialog.tsx";
 import { showToast, showWarning } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
+import { useAffectedRollouts } from "./affected_rollouts.tsx";
 
 export interface AccessProps {
   access: Access;
@@ -39,7 +40,7 @@ export async function applyChanges<Changes extends AccessChange[]>(
     onChange();
   }
   if (warnings.length === 0) showToast(message);
-  else showWarning([message, ...new Set(warnings.map(translateAccessWarning))].join(" "));
+  else showWarning([message, ...new Set(warnings.map(translateWarning))].join(" "));
 }
 
 interface ConfirmChangeProps extends Omit<AccessDialogProps, "access"> {
@@ -52,7 +53,18 @@ interface ConfirmChangeProps extends Omit<AccessDialogProps, "access"> {
   children: ComponentChildren;
 }
 
+/** Revoking a token or removing an identity provider stops no rollout. */
+const isWithdrawal = (change: AccessChange): boolean =>
+  ["removeUser", "setDisabled", "unbind", "revoke"].some((kind) => Object.hasOwn(Object(change), kind));
+
 /** Confirms a change that removes access. The children describe its consequences. */
-export function ConfirmChange({ change, message, onChange, ...dialog }: ConfirmChangeProps): JSX.Element {
-  return <FormDialog {...dialog} isDangerous onDone={() => applyChanges([change], message, onChange)} />;
+export function ConfirmChange({ change, message, onChange, children, ...dialog }: ConfirmChangeProps): JSX.Element {
+  const affected = useAffectedRollouts(isWithdrawal(change) ? [change] : []);
+  const apply = () => applyChanges([change], message, onChange);
+  return (
+    <FormDialog {...dialog} isDangerous isReady={!affected.isLoading} onDone={apply}>
+      {children}
+      {affected.notice}
+    </FormDialog>
+  );
 }

@@ -12,6 +12,7 @@ import { showToast } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
 import { MIN_PASSWORD_LENGTH, passwordError } from "../../password_policy.ts";
 import { user as currentUser } from "../../session.ts";
+import { useAffectedRollouts } from "./affected_rollouts.tsx";
 import { type AccessDialogProps, applyChanges, ConfirmChange, nameError } from "./changes.tsx";
 import { type Overlap, OverlapFields, overlapSeconds, withOverlapEnd } from "./overlap.tsx";
 import { useRevocationCheck } from "./revocation.tsx";
@@ -168,18 +169,24 @@ export function EditRolesDialog({ user, access, onChange, onClose }: AccessDialo
   const [selected, setSelected] = useState(user.roles);
   const all = [...new Set([...assignableRoles(access), ...user.roles])];
   const removed = user.roles.filter((role) => !selected.includes(role));
+  const withdrawals = removed.map((role) => ({ unbind: { role, name } }));
+  const addsRoles = selected.some((role) => !user.roles.includes(role));
+  const affected = useAffectedRollouts(withdrawals, addsRoles);
   const save = () => {
     // Binding a role twice fails, so skip those that an earlier attempt or another administrator has bound.
     const current = access.users.find((it) => it.name === name)?.roles ?? [];
     const added = selected.filter((role) => !user.roles.includes(role) && !current.includes(role));
-    const changes = [
-      ...added.map((role) => ({ bind: { role, name } })),
-      ...removed.map((role) => ({ unbind: { role, name } })),
-    ];
+    const changes = [...added.map((role) => ({ bind: { role, name } })), ...withdrawals];
     return applyChanges(changes, t("rolesSaved", { name }), onChange);
   };
   return (
-    <FormDialog title={t("editRolesTitle", { name })} action={t("save")} onDone={save} onClose={onClose}>
+    <FormDialog
+      title={t("editRolesTitle", { name })}
+      action={t("save")}
+      isReady={!affected.isLoading}
+      onDone={save}
+      onClose={onClose}
+    >
       <CheckboxGroup
         label={t("roles")}
         values={all}
@@ -187,6 +194,7 @@ export function EditRolesDialog({ user, access, onChange, onClose }: AccessDialo
         hint={all.length === 0 ? t("createRoleFirst") : undefined}
         onChange={setSelected}
       />
+      {affected.notice}
     </FormDialog>
   );
 }

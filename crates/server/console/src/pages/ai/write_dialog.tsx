@@ -30,7 +30,7 @@ function PolicyFields({ item, choice, onChange }: PolicyFieldsProps): JSX.Elemen
     <>
       {mayBypass && (
         <Checkbox
-          label={t("aiEmergency")}
+          label={t("bypassPolicy")}
           isChecked={choice.isEmergency}
           onChange={(isEmergency) => onChange({ ...choice, isEmergency })}
         />

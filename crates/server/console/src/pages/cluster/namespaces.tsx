@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import { isConflict } from "../../api/client.ts";
 import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
 import { getGrayReleases, stopGrayRelease } from "../../api/gray.ts";
+import { getPolicy, policyKey } from "../../api/policy.ts";
 import {
   createNamespace,
   editNamespace,
@@ -30,6 +31,7 @@ import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
+import { usePolicyWarnings } from "../config/dry_run.tsx";
 import { FreezeDialog } from "../policy/freeze.tsx";
 import { MaskingDialog, MaskingSwitch, useMaskedNamespaces } from "./masking.tsx";
 import { SizeCell, UncreatedNamespaces } from "./uncreated_namespaces.tsx";
@@ -96,6 +98,11 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
   const first = useQuery((signal) => findConfigs({ namespace: target.id, sort: "time" }, 0, PREVIEW_ROWS, signal), []);
   const services = useQuery((signal) => findServices({ namespace: target.id }, 0, 1, signal), []);
   const serviceCount = services.data?.total ?? 0;
+  const removePolicy = async (signal: AbortSignal) => {
+    const { exists } = await getPolicy(target.id, signal);
+    return exists ? [{ key: policyKey(target.id), live: { md5: null }, desired: undefined }] : [];
+  };
+  const warnings = usePolicyWarnings(isEmpty ? undefined : removePolicy);
   const remove = async () => {
     try {
       await deleteAllConfigs(target, first.data?.items[0]?.modified ?? 0);
@@ -117,7 +124,7 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
         ...(serviceCount > 0 ? [{ label: t("overviewServices"), value: formatNumber(serviceCount) }] : []),
       ]}
       isDangerous
-      isReady={isEmpty || (typed === target.id && first.data !== undefined)}
+      isReady={isEmpty || (typed === target.id && first.data !== undefined && !warnings.isLoading)}
       onDone={remove}
       onClose={onClose}
     >
@@ -134,6 +141,7 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
             {target.configs > PREVIEW_ROWS && <li class="muted">…</li>}
           </ul>
           <p>{t("removeNamespaceConfigs")}</p>
+          {warnings.notice}
           <Field label={t("removeNamespaceConfirm", { id: target.id })} value={typed} onInput={setTyped} isFirst />
         </>
       )}

@@ -104,9 +104,21 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   ).data;
   const audience = useQuery(async (signal) => open && getAudience(open.key, signal), [open?.name]).data;
   const updated = pending.filter((it) => it.live !== undefined).map((it) => it.key);
+  const toWrites = (current: (Config | undefined)[]) =>
+    pending.map((item, at) => {
+      const { key, live, draft } = item;
+      const version = versions[at] ?? draft;
+      return { key, live, desired: { ...version, type: typeOf(item, at), others: (current[at] ?? version).others } };
+    });
   const plan = usePublishPlan(
     pending.map((it) => it.key),
-    { offers: "all", canStage: updated.length > 0 && !pending.some((it) => isPolicyKey(it.key)), updated },
+    {
+      offers: "all",
+      canStage: updated.length > 0 && !pending.some((it) => isPolicyKey(it.key)),
+      updated,
+      writes: () => toWrites(pending.map((it) => it.live)),
+      edition: versions,
+    },
   );
   const overwrites = (it: PendingDraft) =>
     it.live !== undefined && (it.draft.isOverwriting === true || isOverwriting(it.merge, choicesOf(it)));
@@ -125,12 +137,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
       setBatch(await loadBatch());
       return refuse(changed, "changedDuringReview");
     }
-    const writes = pending.map((item, at) => {
-      const { key, live, draft } = item;
-      const version = versions[at] ?? draft;
-      return { key, live, desired: { ...version, type: typeOf(item, at), others: (current[at] ?? version).others } };
-    });
-    const outcome = await plan.submit(writes, note);
+    const outcome = await plan.submit(toWrites(current), note);
     for (const { name } of pending) setDraft(name, undefined);
     showOutcome(t(pending.length === 1 ? "publishedOne" : "publishedMany", batchNames(pending)), outcome);
     onClose();

@@ -18,13 +18,13 @@ import { can, hasAiRegistry } from "../../permissions.ts";
 import { href, namespace, queryParam, updateQuery } from "../../router.ts";
 import { hasQuorum } from "../../status.ts";
 import { Drafts } from "./draft_list.tsx";
-import { OperationBadges } from "./history.tsx";
+import { ChangeRollout, OperationBadges } from "./history.tsx";
 import { configHref } from "./links.ts";
 import { QueryCheckbox } from "./query_checkbox.tsx";
 import { RollbackRecovery } from "./redelivery.tsx";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
+import { RequestedUndo, UndoDialog, undoLabel } from "./rollback.tsx";
 import { TouchedKeys } from "./touched_keys.tsx";
-import { UndoDialog, undoLabel } from "./undo.tsx";
 
 const COLUMNS = ["changeTime", "dataId", "namespace", "changeOperation", "changeRevision", "changeAuthor"] as const;
 
@@ -74,6 +74,11 @@ function Row({ change, onUndo }: { change: Change; onUndo: () => void }): JSX.El
       </td>
       <td title={change.user}>
         {displayName(change.user)} <span class="mono muted">{change.address}</span>
+        {change.rollout && (
+          <span class="cell-note">
+            <ChangeRollout change={change} />
+          </span>
+        )}
       </td>
       <td class="actions">
         <RowActions name={change.id} actions={[undo]} inline={undo.isDanger ? 0 : 1} />
@@ -126,11 +131,6 @@ export function ChangesPage(): JSX.Element {
     ({ configs, again }) =>
       again.includes("configs") || configs.some((it) => isEverywhere || it.namespace === filter.namespace),
   );
-  const revision = undone?.revision ?? Number(queryParam("undo"));
-  const closeUndo = () => {
-    setUndone(undefined);
-    updateQuery({ undo: "" });
-  };
   const isFiltered = filter.name !== undefined || filter.isRemoved;
   const title = isEverywhere ? t("noChanges") : t("noChangesIn", { namespace: namespaceName(namespace.value) });
   const empty = (
@@ -160,7 +160,8 @@ export function ChangesPage(): JSX.Element {
           {t("loadOlder")}
         </button>
       )}
-      {revision > 0 && <UndoDialog revision={revision} change={undone} onClose={closeUndo} />}
+      {undone && <UndoDialog revision={undone.revision} change={undone} onClose={() => setUndone(undefined)} />}
+      <RequestedUndo />
     </Page>
   );
 }

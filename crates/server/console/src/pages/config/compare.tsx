@@ -140,7 +140,7 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   const names = { n: configs.length, name: configs[0] ? pairName(configs[0]) : "", namespace: namespaceName(to) };
   const updated = configs.filter((it) => it.target !== undefined);
   const overwrites = updated.length > 0;
-  const plan = usePublishPlan(configs, { canStage: overwrites, updated });
+  const plan = usePublishPlan(configs, { canStage: overwrites, updated, writes: () => cloneWrites(configs) });
   const [shown, setShown] = useState(updated[0] ?? configs[0]);
   const secrets = useQuery((signal) => mapLimited(configs, (it) => findSecrets(it, signal)), []).data;
   const detail = (it: Difference) => {

@@ -74,14 +74,12 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   const single = configs.length === 1 ? configs[0] : undefined;
   const ns = configs[0]?.namespace ?? namespace.value;
   const names = { n: configs.length, name: single?.id ?? "", namespace: namespaceName(ns) };
-  const plan = usePublishPlan(configs);
+  const writes = configs.map((it) => ({ key: it, live: it, desired: undefined }));
+  const plan = usePublishPlan(configs, { writes: () => writes });
   const usage = useQuery((signal) => getLastReaders(configs, signal), []);
   const remove = async () => {
     try {
-      const outcome = await plan.submit(
-        configs.map((it) => ({ key: it, live: it, desired: undefined })),
-        note,
-      );
+      const outcome = await plan.submit(writes, note);
       if (outcome.rollout === undefined) onDeleted?.();
       showOutcome(t(single ? "deletedOne" : "deletedMany", names), outcome);
     } catch (cause) {

@@ -32,10 +32,11 @@ import { configHref } from "./links.ts";
 import { ClientsTab } from "./listener_table.tsx";
 import { type ShownConfig, useLiveConfig } from "./live_config.ts";
 import { MaskedContent } from "./masked_content.tsx";
-import { pendingRollback, type Proposal } from "./proposal.ts";
+import type { Proposal } from "./proposal.ts";
 import { ReviewDialog } from "./publish_review.tsx";
 import { RollbackRecovery } from "./redelivery.tsx";
 import { hideSecrets, MaskingNotice, reveal } from "./reveal.tsx";
+import { RequestedUndo } from "./rollback.tsx";
 import { LastRead } from "./usage.tsx";
 
 const PromoteToDialog = lazy(async () => (await import("./promote.tsx")).PromoteToDialog);
@@ -88,15 +89,11 @@ function RequestedReview({
 }): JSX.Element | null {
   const name = configDraftKey(configKey);
   const [proposal, setProposal] = useState<Proposal | undefined>(() => {
-    const rollback = pendingRollback.peek();
-    if (queryParam("do") === "rollback")
-      return rollback?.key === name ? { kind: "rollback", draft: rollback.draft } : undefined;
     if (queryParam("do") === "gray") return { kind: "startGray" };
     return name in drafts.peek() ? { kind: "publish" } : undefined;
   });
   const close = () => updateQuery({ do: "" });
   useEffect(() => {
-    pendingRollback.value = undefined;
     if (proposal === undefined) close();
   }, []);
   if (proposal === undefined) return null;
@@ -261,6 +258,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
       {queryParam("do") !== "" && isPermitted && (
         <RequestedReview key={queryParam("do")} configKey={configKey} onPublished={query.refetch} />
       )}
+      <RequestedUndo />
       <LoadState query={query}>{content}</LoadState>
     </Page>
   );

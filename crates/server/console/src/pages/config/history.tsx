@@ -11,16 +11,18 @@ import { lazy } from "../../components/lazy.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
 import { author, displayName } from "../../display_name.ts";
-import { versionOf } from "../../drafts.ts";
+import { configDraftKey, draftOf, drafts, ifEdited, setDraft } from "../../drafts.ts";
 import { usePagedQuery, useQuery } from "../../hooks/query.ts";
-import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
-import { queryParam, updateQuery } from "../../router.ts";
+import { formatDateTime, formatList, formatRelativeTime, t } from "../../i18n.ts";
+import { navigate, queryParam, updateQuery } from "../../router.ts";
+import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
+import { configHref } from "./links.ts";
 import { type ShownConfig, useConfigEvents } from "./live_config.ts";
 import { NO_METADATA, ServerDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
-import { reviewRollback } from "./proposal.ts";
+import { type EarlierVersion, RollBackToDialog, UndoDialog } from "./rollback.tsx";
 import { describeHistoryEnd, TouchedKeys } from "./touched_keys.tsx";
-import { versionAt, versionNamesAt, withEarliest } from "./versions.ts";
+import { nextChange, versionAt, versionNamesAt, withEarliest } from "./versions.ts";
 
 const KeyHistoryDialog = lazy(async () => (await import("./key_history.tsx")).KeyHistoryDialog);
 
@@ -33,6 +35,24 @@ export function OperationBadges({ change }: { change: Change }): JSX.Element {
       <Badge tone={tone}>{t(`operation_${operation}`)}</Badge>{" "}
       {cause !== "" && <Badge tone="neutral">{t(`cause_${cause}`)}</Badge>}
     </>
+  );
+}
+
+/** Names the rollout that published a change, and its approvers. */
+export function ChangeRollout({ change, isPlain }: { change: Change; isPlain?: true }): JSX.Element | null {
+  if (change.rollout === undefined) return null;
+  const { id, approvers } = change.rollout;
+  return (
+    <span>
+      {isPlain ? (
+        rolloutName(id)
+      ) : (
+        <a class="link" href={rolloutHref({ namespace: change.namespace, id })}>
+          {rolloutName(id)}
+        </a>
+      )}
+      {approvers.length > 0 && ` · ${t("approvedBy", { list: formatList(approvers.map(displayName)) })}`}
+    </span>
   );
 }
 
@@ -97,6 +117,12 @@ function Entry({
               .join(" · ")}
           </span>
         )}
+        {isRecorded && change.rollout && (
+          // A button cannot contain a link. The selected version's facts have it.
+          <span class="muted">
+            <ChangeRollout change={change} isPlain />
+          </span>
+        )}
       </button>
     </li>
   );
@@ -109,6 +135,7 @@ function ChangeFacts({ change }: { change: Change }): JSX.Element | null {
     { label: t("changeTime"), value: formatDateTime(change.time) },
     { label: t("changeAuthor"), value: displayName(change.user) },
     { label: t("changeSource"), value: change.address, isCode: true },
+    { label: t("changeOrigin"), value: change.rollout ? <ChangeRollout change={change} /> : "" },
     { label: t("changeNote"), value: change.note },
   ];
   return <Facts facts={facts.filter((it) => it.value !== "")} isInline />;
@@ -125,6 +152,8 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
   const current = live ?? shown.masked;
   const { list, all, isSearching, oldest } = useChanges(configKey);
   const [tracedKey, setTracedKey] = useState<string>();
+  const [restored, setRestored] = useState<EarlierVersion>();
+  const [undone, setUndone] = useState<Change>();
   const newest = all.findIndex((it) => !it.isGray);
   const at = queryParam("v") === "" ? Math.max(0, newest) : indexFromUrl(all, "v");
   const chosen = all[at];
@@ -141,13 +170,16 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
   const query = useQuery(load, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified, isHidden]);
   const comparedLive = queryParam("as") === LIVE && !isLive && current !== undefined;
   const selected = query.data?.after;
-  const canRollBack = mayWrite && !isLive && selected !== undefined && chosen?.operation !== "deleted";
-  const rollBack = () => {
-    if (selected === undefined) return;
-    const { content, encryptedDataKey } = selected;
-    // A gray release holds only content, so keep the current metadata.
-    const version = chosen?.isGray === true && live ? { ...live, content, encryptedDataKey } : selected;
-    reviewRollback(configKey, versionOf(version), live && versionOf(live));
+  const replacedBy = nextChange(all, at);
+  const isRestorable = chosen !== undefined && !chosen.isGray && chosen.operation !== "deleted";
+  const earlier = isRestorable && replacedBy && { name: versionName(chosen), replacedBy };
+  // The server does not roll back to a gray release. It holds only content, so its draft keeps the current metadata.
+  const gray = chosen?.isGray && chosen.operation !== "deleted" ? selected : undefined;
+  const grayDraft =
+    live && gray && ifEdited({ ...draftOf(live), content: gray.content, encryptedDataKey: gray.encryptedDataKey });
+  const editGrayVersion = () => {
+    setDraft(configDraftKey(configKey), grayDraft);
+    navigate(configHref(configKey));
   };
   const compared = all[other];
   const beforeName = comparedLive ? t("currentVersion") : compared ? versionName(compared) : t("previousVersion");
@@ -196,9 +228,19 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
             ))}
           </select>
         </label>
-        {canRollBack && (
-          <button type="button" class="button primary" onClick={rollBack}>
+        {mayWrite && isLive && change.operation === "updated" && (
+          <button type="button" class="button" onClick={() => setUndone(change)}>
+            {t("rollBackChange")}
+          </button>
+        )}
+        {mayWrite && earlier && (
+          <button type="button" class="button primary" onClick={() => setRestored(earlier)}>
             {t("rollBackToThis")}
+          </button>
+        )}
+        {mayWrite && grayDraft && !(configDraftKey(configKey) in drafts.value) && (
+          <button type="button" class="button" onClick={editGrayVersion}>
+            {t("editAsDraft")}
           </button>
         )}
       </div>
@@ -254,6 +296,14 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
                 details(chosen)
               )}
             </div>
+            {undone && <UndoDialog revision={undone.revision} change={undone} onClose={() => setUndone(undefined)} />}
+            {restored && (
+              <RollBackToDialog
+                {...restored}
+                onRolledBack={() => updateQuery({ v: "", as: "" })}
+                onClose={() => setRestored(undefined)}
+              />
+            )}
           </div>
         )
       }

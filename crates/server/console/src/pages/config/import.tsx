@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import { importArchive } from "../../api/archive.ts";
 import { errorMessage } from "../../api/client.ts";
 import { findAllConfigs, getConfig } from "../../api/configs.ts";
+import { isPolicyKey, policyKey } from "../../api/policy.ts";
 import { Alert } from "../../components/alert.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
@@ -17,6 +18,7 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { md5 } from "../../md5.ts";
 import { qualifiedName } from "../../selection.ts";
+import { usePolicyWarnings } from "./dry_run.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./planned_changes.tsx";
 import { readArchive } from "./zip.ts";
@@ -61,6 +63,12 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
   const existing = (plans?.length ?? 0) - created;
   // Overwriting also republishes configs with identical content, whose metadata can differ.
   const overwritten = isOverwriting ? existing : 0;
+  const policy = isOverwriting ? plans?.find((it) => it.existing && isPolicyKey(it.existing)) : undefined;
+  const loadPolicy = async (signal: AbortSignal) => {
+    const desired = (await policy?.load(signal))?.after;
+    return desired ? [{ key: policyKey(namespace), live: { md5: null }, desired }] : [];
+  };
+  const warnings = usePolicyWarnings(policy && loadPolicy, policy);
   const submit = async () => {
     if (file === undefined) return;
     const { imported, skipped, unrecognized } = await importArchive(
@@ -79,7 +87,7 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
       facts={[namespaceFact(namespace)]}
       size="medium"
       isDangerous={overwritten > 0}
-      isReady={plans !== undefined && isValidNote(note)}
+      isReady={plans !== undefined && !warnings.isLoading && isValidNote(note)}
       onDone={submit}
       onClose={onClose}
     >
@@ -109,6 +117,7 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
         {t("importOverwrite")}
       </label>
       <p class="muted">{t("importTagsNotice")}</p>
+      {warnings.notice}
       <NoteField note={note} onInput={setNote} />
     </FormDialog>
   );

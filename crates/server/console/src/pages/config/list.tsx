@@ -10,6 +10,7 @@ import type { UnusedBasis } from "../../api/observation.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Filters } from "../../components/filters.tsx";
 import { Icon } from "../../components/icon.tsx";
+import { lazy } from "../../components/lazy.tsx";
 import { cachedNamespaces, NamespaceLabel, namespaceName, refreshNamespaces } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
 import { RowActions } from "../../components/row_actions.tsx";
@@ -26,10 +27,11 @@ import { searchText } from "../../search_text.ts";
 import { qualifiedName, refreshSelection, selection, setSelection, toggleSelected } from "../../selection.ts";
 import { hasQuorum } from "../../status.ts";
 import { DeleteDialog } from "./delete.tsx";
-import { ImportDialog } from "./import.tsx";
 import { configHref, saveFile } from "./links.ts";
 import { RegistryCheckbox, shownKinds } from "./registry_filter.tsx";
 import { UnusedNotice, UnusedSelect } from "./usage.tsx";
+
+const ImportDialog = lazy(async () => (await import("./import.tsx")).ImportDialog);
 
 export function Tags({ tags }: { tags: string }): JSX.Element {
   const all = tags.split(",").filter((tag) => tag.trim() !== "");

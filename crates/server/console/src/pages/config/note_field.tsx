@@ -1,4 +1,4 @@
-// The optional note that the history stores with a change.
+// The optional note that the history stores with a change, and the reason for an emergency.
 
 import type { JSX } from "preact";
 
@@ -21,6 +21,21 @@ export function NoteField({ note, onInput }: { note: string; onInput: (note: str
       placeholder={t("notePlaceholder")}
       error={noteError(note)}
       // The server rejects control characters, such as a pasted tab.
+      onInput={(typed) => onInput(typed.replace(/\p{Cc}/gu, " "))}
+    />
+  );
+}
+
+export const isValidReason = (reason: string): boolean => reason.trim() !== "" && isValidNote(reason);
+
+export function EmergencyField({ reason, onInput }: { reason: string; onInput: (text: string) => void }): JSX.Element {
+  return (
+    <Field
+      label={t("emergencyReason")}
+      value={reason}
+      hint={t("emergencyHint")}
+      error={noteError(reason)}
+      isRequired
       onInput={(typed) => onInput(typed.replace(/\p{Cc}/gu, " "))}
     />
   );

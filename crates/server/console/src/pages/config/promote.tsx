@@ -98,15 +98,22 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     [initial.data, chosen],
   );
   const isNew = initial.data?.targetMd5 === null;
-  const plan = usePublishPlan([target], { offers: "all", canStage: !isNew && !isPolicyKey(target) });
+  const loadWrites = async () => {
+    const result = await planPromotion(source, target, { keys, reveal, withContent: true });
+    return [await toWrite(source, target, contentOf(result, initial.data), result.targetMd5)];
+  };
+  const plan = usePublishPlan([target], {
+    offers: "all",
+    canStage: !isNew && !isPolicyKey(target),
+    writes: () => (keys.length > 0 ? loadWrites() : []),
+    edition: chosen,
+  });
   const names = { name: pairName({ id, sourceId: source.id }), namespace: namespaceName(to) };
   const toggle = (key: string) =>
     setChosen(new Set(keys.includes(key) ? keys.filter((it) => it !== key) : [...keys, key]));
   const submit = async () => {
     try {
-      const result = await planPromotion(source, target, { keys, reveal, withContent: true });
-      const write = await toWrite(source, target, contentOf(result, initial.data), result.targetMd5);
-      showOutcome(t("promotedKeys", names), await plan.submit([write], note));
+      showOutcome(t("promotedKeys", names), await plan.submit(await loadWrites(), note));
     } catch (cause) {
       throw isConflict(cause) ? new Error(t("promotionConflict"), { cause }) : cause;
     } finally {

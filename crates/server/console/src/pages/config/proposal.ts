@@ -1,7 +1,5 @@
 // The content and options that the review dialog publishes.
 
-import { signal } from "@preact/signals";
-
 import type { Config, ConfigKey, ConfigVersion } from "../../api/configs.ts";
 import { errorMessage } from "../../api/client.ts";
 import {
@@ -12,27 +10,15 @@ import {
   publishGrayRelease,
   stopGrayRelease,
 } from "../../api/gray.ts";
-import type { Rollout } from "../../api/rollouts.ts";
 import { configDraftKey, type Draft, draftOf, drafts, fastForward, ifEdited, setDraft } from "../../drafts.ts";
 import { t } from "../../i18n.ts";
-import { navigate, updateQuery } from "../../router.ts";
-import { configHref } from "./links.ts";
-import type { PublishPlan } from "./publish_plan.ts";
+import { updateQuery } from "../../router.ts";
+import type { Outcome, PublishPlan } from "./publish_plan.ts";
 
 export type Proposal =
   /** The user's draft, for all clients or as a gray release. */
   | { kind: "publish" | "startGray"; draft?: undefined; release?: undefined }
-  | { kind: "rollback"; draft: Draft; release?: undefined }
   | { kind: "promote" | "editGray"; draft: Draft; release: GrayRelease };
-
-/** A rollback under review. It is held separately so that it does not replace a draft. */
-export const pendingRollback = signal<{ key: string; draft: Draft } | undefined>(undefined);
-
-/** Opens the review of a rollback. Changes published after `origin` are merged. */
-export function reviewRollback(key: ConfigKey, version: ConfigVersion, origin: ConfigVersion | undefined): void {
-  pendingRollback.value = { key: configDraftKey(key), draft: { ...version, origin } };
-  navigate(configHref(key, { do: "rollback" }));
-}
 
 /** Fails if a gray release was edited or stopped since it was read. */
 export async function checkUnchanged(release: GrayRelease): Promise<void> {
@@ -52,7 +38,7 @@ export interface Publication {
   plan: PublishPlan;
 }
 
-/** Publishes the version. Returns the rollout if one was created instead. */
+/** Publishes the version. Returns `undefined` for a gray release. */
 export async function publish({
   key,
   proposal,
@@ -61,7 +47,7 @@ export async function publish({
   target,
   note,
   plan,
-}: Publication): Promise<Rollout | undefined> {
+}: Publication): Promise<Outcome | undefined> {
   const { release } = proposal;
   if (release !== undefined) await checkUnchanged(release);
   if (target !== undefined) {
@@ -71,14 +57,14 @@ export async function publish({
     await publishGrayRelease({ key, version, target, replaced: release, note });
     return undefined;
   }
-  const { rollout, revision } = await plan.submit([{ key, live, desired: version }], note);
-  updateQuery({ rollback: proposal.kind === "rollback" ? revision?.toString() : "" });
+  const outcome = await plan.submit([{ key, live, desired: version }], note);
+  updateQuery({ rollback: "" });
   // A gray release keeps running while its promotion waits.
-  if (release === undefined || rollout !== undefined) return rollout;
+  if (release === undefined || outcome.rollout !== undefined) return outcome;
   await stopGrayRelease(release, note, plan.emergency).catch((cause: unknown) => {
     throw new Error(t("grayPromotedNotStopped", { reason: errorMessage(cause) }), { cause });
   });
-  return undefined;
+  return outcome;
 }
 
 /** Removes the published edits from the user's draft. */

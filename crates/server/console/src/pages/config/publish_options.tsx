@@ -11,14 +11,14 @@ import { TimeField } from "../../components/time.tsx";
 import { formatDateTime, formatList, t } from "../../i18n.ts";
 import { gateName, rolloutHref, rolloutName, StepChain } from "../rollouts/labels.tsx";
 import { CustomSteps } from "./custom_steps.tsx";
-import { noteError } from "./note_field.tsx";
+import { EmergencyField } from "./note_field.tsx";
 import { isProtected, type Protection } from "./protection.ts";
 import { CUSTOM_STRATEGY, type PublishMethod, type PublishPlan } from "./publish_plan.ts";
 
 export const freezeTitle = ({ until }: Freeze): string => t("frozenUntil", { time: formatDateTime(until) });
 
 /** Describes the approvals and the strategy that the policy requires. */
-export const requirementText = ({ approvals, strategy }: Protection): string =>
+export const requirementText = ({ approvals, strategy }: Pick<Protection, "approvals" | "strategy">): string =>
   [
     approvals > 0 && t(approvals === 1 ? "needsOneApproval" : "needsApprovals", { n: approvals }),
     strategy !== undefined && t("needsStrategy", { name: strategy }),
@@ -107,7 +107,7 @@ interface PublishOptionsProps {
   canSchedule?: boolean;
 }
 
-export function PublishOptions({ plan, blockedHint, canSchedule = true }: PublishOptionsProps): JSX.Element | null {
+export function PublishOptions({ plan, blockedHint, canSchedule = true }: PublishOptionsProps): JSX.Element {
   const { protection, choices, input, change, startError } = plan;
   const { lockedBy, freeze } = protection;
   if (lockedBy !== undefined) {
@@ -124,7 +124,7 @@ export function PublishOptions({ plan, blockedHint, canSchedule = true }: Publis
       </Alert>
     );
   }
-  if (choices.length < 2 && !isProtected(protection)) return null;
+  if (choices.length < 2 && !isProtected(protection)) return plan.warnings.notice;
   const requirement = requirementText(protection);
   const isBlocked = choices.every((it) => it.deniedReason !== undefined || it.method === "emergency");
   return (
@@ -150,15 +150,9 @@ export function PublishOptions({ plan, blockedHint, canSchedule = true }: Publis
       )}
       {input.method === "staged" && <StagedFields plan={plan} canSchedule={canSchedule} />}
       {input.method === "emergency" && (
-        <Field
-          label={t("emergencyReason")}
-          value={input.emergencyReason}
-          hint={t("emergencyHint")}
-          error={noteError(input.emergencyReason)}
-          isRequired
-          onInput={(text) => change({ emergencyReason: text.replace(/\p{Cc}/gu, " ") })}
-        />
+        <EmergencyField reason={input.emergencyReason} onInput={(emergencyReason) => change({ emergencyReason })} />
       )}
+      {plan.warnings.notice}
     </div>
   );
 }

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { hasErrorCode, isBlockedWrite } from "../../api/client.ts";
 import { applyChanges, type ConfigKey, type ConfigWrite } from "../../api/configs.ts";
 import { getListeners } from "../../api/listeners.ts";
+import { isPolicyKey } from "../../api/policy.ts";
 import { awaitsReview, createRollout, type Rollout, type StrategyChoice } from "../../api/rollouts.ts";
 import { showToast } from "../../components/toast.tsx";
 import { configDraftKey } from "../../drafts.ts";
@@ -15,7 +16,8 @@ import { md5 } from "../../md5.ts";
 import { navigate } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 import { DEFAULT_STEPS, parseSteps, type StepInput } from "./custom_steps.tsx";
-import { isValidNote } from "./note_field.tsx";
+import { type LoadWrites, type PolicyWarnings, usePolicyWarnings } from "./dry_run.tsx";
+import { isValidReason } from "./note_field.tsx";
 import { parseProbe, withProbe } from "./probe_gate.ts";
 import { isProtected, loadProtection, type Protection, UNPROTECTED } from "./protection.ts";
 
@@ -52,6 +54,10 @@ interface PlanOptions {
   endFreeze?: true | undefined;
   /** Replaces the policy's number of approvals. */
   approvals?: number | undefined;
+  /** Returns the writes to submit. It is called only if they change a policy, whose dry run names affected rollouts. */
+  writes?: LoadWrites;
+  /** Changes whenever the result of `writes` does. */
+  edition?: unknown;
 }
 
 /** The form's state. */
@@ -79,6 +85,7 @@ export interface PublishPlan {
   probeError: string | undefined;
   /** The configs of a staged change that no client listens to. */
   unheard: ConfigKey[];
+  warnings: PolicyWarnings;
   isReady: boolean;
   isRollout: boolean;
   isEmergency: boolean;
@@ -188,6 +195,7 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   const emergency = isEmergency ? input.emergencyReason.trim() : undefined;
   const isRollout = method !== undefined && !isEmergency && (method !== "now" || isProtected(protection));
   const label = isRollout && protection.approvals > 0 ? "requestApproval" : method && ACTIONS[method];
+  const warnings = usePolicyWarnings(keys.some(isPolicyKey) ? options.writes : undefined, options.edition);
 
   const send = async (writes: ConfigWrite[], reason: string): Promise<Outcome> => {
     if (!isRollout) return { revision: await applyChanges(writes, reason, emergency, options.endFreeze) };
@@ -205,12 +213,14 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     startError,
     probeError,
     unheard: unheard ?? [],
+    warnings,
     isReady:
       method !== undefined &&
+      !warnings.isLoading &&
       startError === undefined &&
       probeError === undefined &&
       (method !== "staged" || strategy !== undefined) &&
-      (emergency === undefined || (emergency !== "" && isValidNote(emergency))),
+      (emergency === undefined || isValidReason(emergency)),
     isRollout,
     isEmergency,
     emergency,

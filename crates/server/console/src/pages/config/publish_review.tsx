@@ -30,14 +30,16 @@ import { checkedFormat, typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { type Choices, isOverwriting, mergeVersions } from "../../merge/version.ts";
+import { navigate } from "../../router.ts";
 import { hasQuorum } from "../../status.ts";
 import { MergeSummary } from "./conflicts.tsx";
 import { getAudience, recipients, trackDelivery } from "./delivery.ts";
 import { GrayTargets, parseTarget, targetInputOf } from "./gray_targets.tsx";
+import { configHref } from "./links.ts";
 import { Recipients } from "./listener_table.tsx";
 import { MetadataDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { type Proposal, publish, reviewRollback, trimDraft } from "./proposal.ts";
+import { type Proposal, publish, trimDraft } from "./proposal.ts";
 import { isProtected } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, usePublishPlan } from "./publish_plan.ts";
@@ -47,7 +49,6 @@ import { UnmatchedRules } from "./unmatched_rules.tsx";
 
 const TEXT = {
   publish: { title: "publishTitle", action: "publish", done: "publishedOne" },
-  rollback: { title: "rollBackTitle", action: "rollBack", done: "rolledBackOne" },
   startGray: { title: "grayStartTitle", action: "grayStart", done: "grayStarted" },
   editGray: { title: "grayEditTitle", action: "grayUpdate", done: "grayUpdated" },
   promote: { title: "grayPromoteTitle", action: "grayPromote", done: "grayPromoted" },
@@ -98,13 +99,15 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   // Focus the heading, not a button: a user who keeps typing after Ctrl+S would publish with Enter.
   useLayoutEffect(() => footer.current?.closest("dialog")?.querySelector("h2")?.focus(), [kind]);
   const shown = result.current();
-  const type = kind === "rollback" ? shown.type : typeToSend(key.id, shown.type, result.draft);
+  const type = typeToSend(key.id, shown.type, result.draft);
   const format = checkedFormat(key.id, type);
   const problem = useSyntaxCheck({ ...shown, type: format }, Infinity);
   const isGray = kind === "startGray" || kind === "editGray";
   const plan = usePublishPlan([key], {
     offers: isGray ? "none" : kind === "promote" ? "required" : "all",
     canStage: live !== undefined && !isPolicyKey(key),
+    writes: () => (isGray ? [] : [{ key, live, desired: { ...shown, type } }]),
+    edition: shown.content,
   });
   const listeners = audience?.listeners.items ?? [];
   const parsed = parseTarget(
@@ -124,17 +127,19 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
       throw new Error(t("changedDuringReview", { name: key.id }));
     }
     const version = result.current();
-    // The fields that the console does not show keep their latest values, unless they are being rolled back.
-    const others = kind === "rollback" ? version.others : (now ?? version).others;
+    // The fields that the console does not show keep their latest values.
+    const { others } = now ?? version;
     const publication = { key, proposal, live, version: { ...version, others }, target, note, plan };
-    const rollout = await publish({ ...publication, version: { ...publication.version, type } });
+    const outcome = await publish({ ...publication, version: { ...publication.version, type } });
     // Keep the draft if the user edited it during the request.
     if (isSameVersion(result.current(), version)) trimDraft(publication);
     onClose();
     onPublished();
-    if (rollout !== undefined) return openRollout(rollout);
-    const undo =
-      live && !isGray ? { text: t("undo"), act: () => reviewRollback(key, versionOf(live), version) } : undefined;
+    if (outcome?.rollout !== undefined) return openRollout(outcome.rollout);
+    const undo = live && outcome && {
+      text: t("undo"),
+      act: () => navigate(configHref(key, { undo: String(outcome.revision) })),
+    };
     const message = t(TEXT[kind].done, { name: key.id, namespace: namespaceName(key.namespace) });
     trackDelivery({ key, target, expected: notified?.total ?? 0, message, undo }).catch(() => undefined);
   };
@@ -246,7 +251,7 @@ export function ReviewDialog(props: ReviewProps): JSX.Element {
   const { configKey, proposal, onClose } = props;
   const title = t(TEXT[proposal.kind].title, { name: configKey.id, namespace: namespaceName(configKey.namespace) });
   const [hasEdits, setHasEdits] = useState(false);
-  // Only edits of the user's own draft are saved. Those of a gray version or a rollback exist only in this dialog.
+  // Only edits of the user's own draft are saved. Those of a gray version exist only in this dialog.
   const noteEdit = () => setHasEdits(proposal.draft !== undefined);
   return (
     <Dialog title={title} size="large" hasEdits={hasEdits} onClose={onClose}>

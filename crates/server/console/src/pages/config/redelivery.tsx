@@ -3,16 +3,15 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { planRedelivery, type Redelivery, rollBack } from "../../api/configs.ts";
+import { dryRunRollback, type Redelivery, rollBack } from "../../api/rollback.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
-import { Field } from "../../components/field.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { WriteButton } from "../../components/write_controls.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { queryParam, updateQuery } from "../../router.ts";
-import { isValidNote, noteError } from "./note_field.tsx";
+import { EmergencyField, isValidReason } from "./note_field.tsx";
 
 export function AddressList({ label, addresses }: { label: string; addresses: string[] }): JSX.Element | null {
   if (addresses.length === 0) return null;
@@ -30,7 +29,7 @@ function RedeliverButton({ revision, needsEmergency }: Redelivery): JSX.Element 
   const [isOpen, setOpen] = useState(false);
   const [reason, setReason] = useState("");
   const redeliver = async () => {
-    await rollBack({ redeliver: revision }, "", needsEmergency ? reason.trim() : undefined);
+    await rollBack({ redeliver: revision }, { emergency: needsEmergency ? reason.trim() : undefined });
     showToast(t("redelivered"));
     updateQuery({ rollback: "" });
   };
@@ -43,20 +42,12 @@ function RedeliverButton({ revision, needsEmergency }: Redelivery): JSX.Element 
           action={t(needsEmergency ? "publishEmergency" : "redeliver")}
           facts={[{ label: t("changeRevision"), value: String(revision) }]}
           isDangerous={needsEmergency}
-          isReady={!needsEmergency || (reason.trim() !== "" && isValidNote(reason))}
+          isReady={!needsEmergency || isValidReason(reason)}
           onDone={redeliver}
           onClose={() => setOpen(false)}
         >
           <p>{t("redeliverEffect")}</p>
-          {needsEmergency && (
-            <Field
-              label={t("emergencyReason")}
-              hint={t("emergencyHint")}
-              value={reason}
-              error={noteError(reason)}
-              onInput={setReason}
-            />
-          )}
+          {needsEmergency && <EmergencyField reason={reason} onInput={setReason} />}
         </ConfirmDialog>
       )}
     </>
@@ -89,6 +80,9 @@ export function Recovery({ restartAddresses, unrecovered, redelivery }: Recovery
 /** Follows up on the revision in the `rollback` parameter, which the user's own rollback sets. */
 export function RollbackRecovery(): JSX.Element {
   const revision = Number(queryParam("rollback"));
-  const { data } = useQuery(async (signal) => (revision > 0 ? planRedelivery(revision, signal) : {}), [revision]);
+  const { data } = useQuery(
+    async (signal) => (revision > 0 ? dryRunRollback({ redeliver: revision }, {}, signal) : {}),
+    [revision],
+  );
   return <Recovery {...data} />;
 }

@@ -14,9 +14,13 @@ export function withEarliest(all: Change[], hasMore: boolean): Change[] {
   return [...all, { ...oldest, number: 0, operation: "earlier" }];
 }
 
+/** Returns the first change after the one at `index` that is not a gray release. */
+export const nextChange = (all: Change[], index: number): Change | undefined =>
+  all.slice(0, index).findLast((it) => !it.isGray);
+
 /** Names the version that was live between the change at `index` and the next change that is not a gray release. */
 function liveAfter(all: Change[], index: number): VersionName {
-  const next = all.slice(0, index).findLast((it) => !it.isGray);
+  const next = nextChange(all, index);
   if (next === undefined) return "current";
   return next.operation === "created" ? "absent" : `history:${next.number}`;
 }

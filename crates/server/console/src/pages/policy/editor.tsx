@@ -48,11 +48,12 @@ function ReviewDialog(
   const key = policyKey(namespace);
   const [note, setNote] = useState("");
   const endFreeze = check.endsFreeze || undefined;
-  const plan = usePublishPlan([key], { offers: "request", approvals: check.approvals, endFreeze });
   const desired = { ...(base ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
+  const writes = () => [{ key, live: base, desired }];
+  const plan = usePublishPlan([key], { offers: "request", approvals: check.approvals, endFreeze, writes });
   const names = { namespace: namespaceName(namespace) };
   const submit = async () => {
-    const { rollout } = await plan.submit([{ key, live: base, desired }], note).catch((cause: unknown) => {
+    const { rollout } = await plan.submit(writes(), note).catch((cause: unknown) => {
       throw isConflict(cause) ? new Error(t("policyConflict"), { cause }) : cause;
     });
     if (rollout !== undefined) return openRollout(rollout);

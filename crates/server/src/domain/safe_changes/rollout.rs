@@ -10,10 +10,10 @@
 //! - [`create`], [`actions`], [`query`], [`error`]: the operations for users.
 //! - [`admission`], [`open`], [`warnings`]: the limits, duplicates and warnings of a new rollout.
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
-//! - [`origin`]: the rollout that made a change in the history.
-//! - [`undo`]: the rollout whose revert can stand in for a rollback.
 //! - [`access`], [`affected`]: the current permissions of authors and reviewers, and the rollouts
 //!   that a change of access or of a policy would affect.
+//! - [`origin`]: the rollout that made a change in the history.
+//! - [`undo`]: the rollout whose revert can stand in for a rollback.
 //! - [`recovery`]: the clients after a rollback.
 //! - [`status`]: gate results, metrics and the alarm.
 

@@ -160,7 +160,7 @@ pub(crate) async fn create(
     // The deadline is meant only for consensus, so extend it by the time spent on validation.
     let deadline = deadline + started.elapsed();
     let ((rollout, is_new), _) = compare_and_set(node, subject, deadline, decide).await?;
-    let warnings = warnings::collect(node, caller, &rollout).await;
+    let warnings = warnings::collect(node, caller, &rollout, &items).await;
     Ok(Created { rollout, is_new, warnings })
 }
 
@@ -313,7 +313,12 @@ fn apply_policy(
     let name = match (&request.strategy, required) {
         (StrategyChoice::Unspecified | StrategyChoice::Default, Some(required)) => required,
         (StrategyChoice::Named(name), Some(required)) if *name == required => required,
-        (_, Some(required)) => return Err(RolloutError::StrategyRequired(required)),
+        (_, Some(name)) => {
+            return Err(RolloutError::StrategyRequired {
+                namespace: rollout.namespace.clone(),
+                name,
+            });
+        }
         (StrategyChoice::Unspecified | StrategyChoice::None, None) => return Ok(()),
         (StrategyChoice::Default, None) => STANDARD.to_owned(),
         (StrategyChoice::Named(name), None) => name.clone(),

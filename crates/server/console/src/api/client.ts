@@ -39,7 +39,8 @@ export const isPermissionDenied = (error: unknown): boolean => hasErrorCode(erro
 export const isPolicyRejection = (error: unknown): error is ApiError =>
   hasErrorCode(error, "approval_required", "rollout_required", "frozen", "policy_invalid");
 /** Returns whether a policy or a running rollout rejected a write. */
-export const isBlockedWrite = (error: unknown): boolean => isPolicyRejection(error) || hasErrorCode(error, "in_rollout");
+export const isBlockedWrite = (error: unknown): boolean =>
+  isPolicyRejection(error) || hasErrorCode(error, "in_rollout");
 /** Returns whether a node of an older release rejected a request field. No code identifies that. */
 export const isOlderNode = (error: unknown): boolean =>
   hasErrorCode(error, "invalid_request") && /unknown field|dryRun requires/.test(error.message);

@@ -193,7 +193,7 @@ function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JS
     if (done.rollout !== undefined) return navigate(rolloutHref({ namespace, id: done.rollout }));
     finish(done.revision);
     const message = t(single ? EFFECTS[single.operation].done : "undoneMany", names);
-    if (single === undefined || listeners === undefined || single.operation === "created") return void showToast(message);
+    if (!single || !listeners || single.operation === "created") return void showToast(message);
     const delivery = { key: single, target: undefined, expected: listeners.total, message, undo: undefined };
     trackDelivery(delivery).catch(() => undefined);
   };

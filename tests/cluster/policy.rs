@@ -9,6 +9,7 @@ mod freezes;
 mod gitops;
 mod invalid_policies;
 mod lagging_follower;
+mod one_path;
 mod requests;
 mod strict_validation;
 mod write_routes;

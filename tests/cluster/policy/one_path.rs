@@ -1,0 +1,15 @@
+//! Every command that changes configs takes one path: its dry run predicts the result, a rejection
+//! changes nothing, and one command undoes the change.
+//!
+//! Each test starts one node, and runs each of its cases in a new namespace. [`table`] combines all
+//! [`commands`] with all [`conditions`].
+
+mod abort_rollouts;
+mod commands;
+mod conditions;
+mod dry_run_api;
+mod fixture;
+mod printed_commands;
+mod shell;
+mod table;
+mod undo;

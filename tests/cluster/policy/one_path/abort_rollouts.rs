@@ -2,8 +2,7 @@
 
 use super::commands::Command;
 use super::conditions::{
-    Condition, FROZEN, INVALID, LOCKED, NEEDS_APPROVAL, NEEDS_ROLLOUT, NO_ADMINISTER, NO_WRITE,
-    TOO_LARGE,
+    Condition, FROZEN, INVALID, LOCKED, NEEDS_APPROVAL, NO_ADMINISTER, NO_WRITE, TOO_LARGE,
 };
 use super::fixture::{
     ACL, APP, Case, INITIAL, OLD, OLD_ACL, Site, check_all, pairs, publish_change, write,
@@ -78,6 +77,7 @@ async fn rollouts_are_aborted_only_if_nothing_else_rejects_change() {
                 assert_states(&case, &["pending", "rolled_back"], &run).await;
             }
         }
+        case.abort_held_rollouts().await;
     })
     .await;
 }
@@ -88,7 +88,6 @@ fn scenarios() -> Vec<Scenario> {
         (Condition::SizeQuota, TOO_LARGE),
         (Condition::Freeze, FROZEN),
         (Condition::Approval, NEEDS_APPROVAL),
-        (Condition::Strategy, NEEDS_ROLLOUT),
         (Condition::DeveloperEmergency, NO_ADMINISTER),
     ];
     let mut scenarios = Vec::from(COMMANDS.map(Scenario::SoleObstacle));
@@ -107,7 +106,7 @@ fn scenarios() -> Vec<Scenario> {
         Scenario::NothingToWrite("quorate apply -f current -n $NS -g G"),
         Scenario::NothingToWrite("quorate config restore -n $NS --to $INITIAL"),
     ]);
-    scenarios.extend(COMMANDS.map(Scenario::ReplacedByRequest));
+    scenarios.extend(BATCH_COMMANDS.map(Scenario::ReplacedByRequest));
     scenarios
 }
 

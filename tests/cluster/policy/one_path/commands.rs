@@ -89,8 +89,12 @@ impl Command {
 
     /// Returns a part of the preview on the standard output of a dry run.
     pub(super) fn preview(self) -> &'static str {
-        // These two commands list the configs instead of a diff.
-        if matches!(self, Self::Delete | Self::Replace) { "/app.yaml" } else { "+pool: 1000" }
+        // These commands list the configs instead of a diff.
+        if matches!(self, Self::Delete | Self::Replace | Self::Revert) {
+            "/app.yaml"
+        } else {
+            "+pool: 1000"
+        }
     }
 
     pub(super) fn has_dry_run(self) -> bool {

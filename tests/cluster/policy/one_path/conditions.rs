@@ -29,6 +29,7 @@ pub(super) enum Condition {
     Approval,
     /// The policy requires a strategy, and no approval.
     Strategy,
+    /// The errors are those of `Approval`, so this one is not in [`Self::ALL`].
     ApprovalAndStrategy,
     Freeze,
     /// A paused rollout updates [`APP`] and creates [`ADDED`].
@@ -46,13 +47,12 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::Unprotected,
         Self::ReadOnly,
         Self::PartialWrite,
         Self::Approval,
         Self::Strategy,
-        Self::ApprovalAndStrategy,
         Self::Freeze,
         Self::RolloutLock,
         Self::Validation,

@@ -71,7 +71,7 @@ impl Site {
     pub(super) async fn start() -> Self {
         let options = Options::default().long_write_deadline();
         let auth =
-            AuthCluster::start_with(1, options.with("--rollout-check-interval", "100ms")).await;
+            AuthCluster::start_with(1, options.with("--rollout-check-interval", "200ms")).await;
         let site = Self {
             admin: auth.token("nacos").to_owned(),
             developer: auth.add_user("dana", "*:*:*", "rw").await,
@@ -181,7 +181,7 @@ impl Case<'_> {
 
     /// Returns a summary that every write to the namespace's configs or rollouts changes.
     pub(super) async fn state(&self) -> Value {
-        let newest_entry = self.list("history", "records").await.swap_remove(0);
+        let newest_entry = self.history().await.swap_remove(0);
         let summarize = |it: &Value| json!([it["id"], it["state"], it["reverted"]]);
         let rollouts: Vec<_> = self.rollouts().await.iter().map(summarize).collect();
         json!({"newestHistoryEntry": newest_entry["id"], "rollouts": rollouts})
@@ -224,6 +224,13 @@ impl Case<'_> {
             self.admin.request(&json!({"changes": changes, "strategy": held_strategy()})).await;
         self.admin.wait_for_state(id, "paused").await;
         id
+    }
+
+    /// Aborts the paused rollouts, which the leader would otherwise keep checking.
+    pub(super) async fn abort_held_rollouts(&self) {
+        for rollout in self.rollouts().await.iter().filter(|it| it["state"] == "paused") {
+            ok(&self.admin.act(rollout["id"].as_u64().unwrap(), "abort").await);
+        }
     }
 
     /// Returns the change that publishes a config of the case's group.

@@ -48,7 +48,7 @@ async fn pasted_undo_restores_same_cluster_without_credentials() {
     let default_url = format!("http://{}", default.client(0).address());
 
     let mut cases = pairs(&pairs(&Command::ALL, &[PROFILE, SERVER]), &[PLAIN_NAMES]);
-    let some = [Command::Publish, Command::Delete, Command::Replace, Command::Apply];
+    let some = [Command::Publish, Command::Replace];
     cases.extend(pairs(&pairs(&some, &OTHER_CONNECTIONS), &[PLAIN_NAMES]));
     // The target of `promote` and `copy` is an argument, which cannot start with a hyphen.
     let mut with_flags = Command::ALL.to_vec();

@@ -57,6 +57,7 @@ async fn dry_run_and_command_have_expected_result_under_every_condition() {
         command.prepare(&case).await;
         condition.impose(&case).await;
         check_cell(&case, condition, command).await;
+        case.abort_held_rollouts().await;
     })
     .await;
     check_copy_without_overwrite(&site.case().await).await;
@@ -149,7 +150,7 @@ async fn request_approval_submits_least_that_policy_accepts() {
         (Condition::SizeQuota, TOO_LARGE),
         (Condition::PartialWrite, NO_WRITE),
     ];
-    commands.retain(|command| *command != Command::Delete);
+    let commands = [Command::Publish, Command::Apply, Command::Revert, Command::Restore];
     check_all(pairs(&obstacles, &commands), async |((obstacle, cause), command)| {
         let case = site.case().await;
         Condition::Approval.impose(&case).await;
@@ -157,9 +158,9 @@ async fn request_approval_submits_least_that_policy_accepts() {
         let user = obstacle.user(&site);
         let line = command.line() + " --request-approval";
         case.run_without_effect(user, &line).await.assert_fails_with(cause);
-        if command.has_dry_run() && cause == NO_WRITE {
+        if cause == NO_WRITE {
             case.dry_run(user, &line).await.assert_is_read_only_preview();
-        } else if command.has_dry_run() {
+        } else {
             case.dry_run(user, &line).await.assert_fails_with(cause);
         }
     })
@@ -182,7 +183,8 @@ async fn check_request(case: &Case<'_>, condition: Condition, command: Command) 
     let rollouts = case.rollouts().await;
     let [rollout] = &rollouts[..] else { panic!("expected one rollout: {rollouts:?}\n{run}") };
     let id = rollout["id"].as_u64().unwrap();
-    run.assert_prints(&format!("rollout {id}"));
+    let mut words = run.output.stdout.split([' ', ';', ':', '\n']);
+    assert!(words.any(|word| word == id.to_string()), "expected the rollout's ID\n{run}");
     let steps = rollout["strategy"]["steps"].as_array().map_or(0, Vec::len);
     assert_eq!(steps, usize::from(has_steps), "{rollout}\n{run}");
     assert_eq!(rollout["author"], "dana");

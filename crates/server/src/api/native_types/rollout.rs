@@ -79,7 +79,7 @@ pub struct RolloutView {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redelivery: Option<RedeliveryOffer>,
     /// Actions that the caller may take now.
-    pub(crate) actions: Vec<RolloutAction>,
+    pub actions: Vec<RolloutAction>,
     /// The leader's latest results. Only in GET /rollouts/{id}.
     pub gates: Vec<GateResult>,
     pub clients: Option<ClientsByVersion>,
@@ -132,4 +132,8 @@ pub struct OpenChangeRow {
     pub rollout: u64,
     #[cfg_attr(test, schemars(with = "String", extend("enum" = ["pending", "running", "paused"])))]
     pub state: RolloutState,
+    /// Whether the caller has permission to abort the rollout.
+    // Older servers omit it.
+    #[serde(rename = "mayAbort", skip_serializing_if = "Option::is_none")]
+    pub may_abort: Option<bool>,
 }

@@ -142,7 +142,7 @@ async fn check_sole_obstacle(case: &Case<'_>, command: Command) {
     case.hold_rollout(&[publish_change(&case.admin, "H", "other.yaml", "size: 6")]).await;
     hold(case, APP).await;
     case.dry_run(user, &aborting(command)).await.assert_succeeds();
-    let run = case.run(user, &aborting(command)).await;
+    let run = case.shell_of(user).run_on_terminal(&aborting(command)).await;
     case.assert_contents(command.result(), run.assert_succeeds()).await;
     assert_states(case, &["rolled_back", "paused"], &run).await;
     case.assert_contents(INITIAL, case.run(user, &run.undo()).await.assert_succeeds()).await;

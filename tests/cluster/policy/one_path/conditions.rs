@@ -108,8 +108,9 @@ impl Condition {
     }
 }
 
-/// Publishes a policy that applies `rule` to every config except [`ACL`].
-async fn protect(case: &Case<'_>, rule: Value) {
+/// Publishes a policy that applies `rule` to every config of the case's group except [`ACL`].
+async fn protect(case: &Case<'_>, mut rule: Value) {
+    rule["group"] = case.group.into();
     let mut policy = json!({"rules": [{"dataId": ACL}], "strategies": {"held": held_strategy()}});
     policy["rules"].as_array_mut().unwrap().push(rule);
     ok(&case.admin.publish_policy(&policy.to_string()).await);

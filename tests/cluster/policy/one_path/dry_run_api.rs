@@ -224,7 +224,7 @@ async fn check_no_trace(case: &Case<'_>, condition: Condition, request: Request)
     // Events arrive in order, so all earlier ones precede that of this write.
     write(&case.admin, "last", &[(ACL, NEW_ACL)]).await;
     let events = read_until(&mut watch, r#""group":"last""#).await;
-    assert_eq!(events.matches(r#""type":"config.changed""#).count(), 2, "{events}");
+    assert_eq!(events.matches("\ndata: ").count(), 2, "{events}");
     assert_eq!(events.matches(r#""type":"policy.emergency""#).count(), emergencies, "{events}");
 }
 

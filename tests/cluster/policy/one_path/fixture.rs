@@ -148,12 +148,16 @@ impl Case<'_> {
         Shell { directory: self.directory.path(), variables }
     }
 
-    /// Runs a command line against the node, as the user with this token.
-    pub(super) async fn run(&self, token: &str, line: &str) -> Run {
+    /// Returns a shell whose commands go to the node, as the user with this token.
+    pub(super) fn shell_of(&self, token: &str) -> Shell<'_> {
         let mut shell = self.shell();
         shell.variables.push(("QUORATE_SERVER", self.site.url()));
         shell.variables.push(("QUORATE_TOKEN", token.to_owned()));
-        shell.run(line).await
+        shell
+    }
+
+    pub(super) async fn run(&self, token: &str, line: &str) -> Run {
+        self.shell_of(token).run(line).await
     }
 
     /// Runs a command line, and asserts that the configs, their history and the rollouts stay the

@@ -92,7 +92,7 @@ async fn check_undo(case: &Case<'_>, command: Command, connection: Connection) {
     shell.variables.extend(exports_token.then(|| ("QUORATE_TOKEN", token.clone())));
 
     // With `--username`, both commands prompt for the password.
-    let run = shell.run(&format!("{variables} {line} {flags} < password")).await;
+    let run = shell.run_on_terminal(&format!("{variables} {line} {flags} < password")).await;
     case.assert_contents(command.result(), run.assert_succeeds()).await;
     let undone = shell.run(&format!("{} < password", run.undo())).await;
     case.assert_contents(INITIAL, undone.assert_succeeds()).await;

@@ -38,6 +38,18 @@ impl Shell<'_> {
         };
         Run { line: line.to_owned(), output }
     }
+
+    /// Runs a line whose standard error is a terminal. The standard input is not, so the command
+    /// asks for no confirmation.
+    pub(super) async fn run_on_terminal(&self, line: &str) -> Run {
+        let script = format!("exec </dev/null >stdout\n{line}\n");
+        std::fs::write(self.directory.join("script"), script).unwrap();
+        let mut output = self.run("SHELL=/bin/sh script -qec 'sh script' /dev/null").await.output;
+        assert_eq!(output.stderr, "", "script from util-linux has failed");
+        output.stderr = output.stdout.replace("\r\n", "\n");
+        output.stdout = std::fs::read_to_string(self.directory.join("stdout")).unwrap();
+        Run { line: line.to_owned(), output }
+    }
 }
 
 impl Run {

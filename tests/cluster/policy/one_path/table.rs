@@ -104,7 +104,7 @@ async fn check_write_and_undo(case: &Case<'_>, condition: Condition, command: Co
     if condition.is_emergency() {
         assert_eq!(count_emergencies().await, 0, "the dry run was audited as an emergency");
     }
-    let run = case.run(user, line).await;
+    let run = case.shell_of(user).run_on_terminal(line).await;
     case.assert_contents(command.result(), run.assert_succeeds()).await;
     assert!(case.rollouts().await.is_empty(), "expected a direct write\n{run}");
     if condition.is_emergency() {
@@ -124,6 +124,22 @@ async fn check_copy_without_overwrite(case: &Case<'_>) {
     let dry_run = case.dry_run(user, &line).await;
     dry_run.assert_succeeds().assert_prints(Command::Copy.preview()).assert_prints("--overwrite");
     case.run_without_effect(user, &line).await.assert_fails_with("--overwrite");
+}
+
+#[tokio::test]
+async fn undo_is_printed_without_terminal() {
+    let site = Site::start().await;
+    check_all(Command::ALL, async |command| {
+        let case = site.case().await;
+        command.prepare(&case).await;
+        let run = case.run(&site.developer, &command.line()).await;
+        let output = &run.assert_succeeds().output;
+        let on_stdout = command.prints_undo_on_stdout();
+        let on_stderr = !on_stdout;
+        assert_eq!(output.stdout.contains(UNDO_PREFIX), on_stdout, "the undo on stdout\n{run}");
+        assert_eq!(output.stderr.contains(UNDO_PREFIX), on_stderr, "the undo on stderr\n{run}");
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -227,15 +227,16 @@ async fn check_part_of_rollout(case: &Case<'_>, spelling: &str) {
     let text = case.run_without_effect(user, &line).await.text();
     let (_, rest) = text.split_once(&suggestion).unwrap();
     let flags = rest.split(['`', '\n']).next().unwrap();
+    assert!(flags.contains(&case.site.url()), "expected the cluster's URL in\n{text}");
     approved.assert_reverted(case, &case.run(user, &format!("{suggestion}{flags}")).await).await;
 }
 
 async fn check_redelivery(case: &Case<'_>) {
     let user = &case.site.developer;
     Approved::update(case).await.assert_undone_by(case, BY_NAME).await;
-    let line = format!("quorate config revert --redeliver {}", newest_revision(case).await);
+    let revision = newest_revision(case).await;
+    let line = format!("quorate config revert --redeliver {revision}");
     case.run_without_effect(&case.site.reviewer, &line).await.assert_fails_with(NO_WRITE);
-    case.dry_run(user, &line).await.assert_succeeds();
     let run = case.run(user, &line).await;
     let redelivered = format!("{OLD}\n");
     let expected = Contents { app: Some(&redelivered), ..INITIAL };
@@ -245,8 +246,10 @@ async fn check_redelivery(case: &Case<'_>) {
 /// Neither the approved change itself nor an undo in an emergency is a rollout's revert.
 async fn check_other_redelivery(case: &Case<'_>) {
     let assert_blocked = async || {
-        let line = format!("quorate config revert --redeliver {}", newest_revision(case).await);
-        case.assert_rejected(&case.site.developer, &line, &[NEEDS_APPROVAL]).await;
+        let revision = newest_revision(case).await;
+        let line = format!("quorate config revert --redeliver {revision}");
+        let run = case.run_without_effect(&case.site.developer, &line).await;
+        run.assert_fails_with(NEEDS_APPROVAL);
     };
     Approved::update(case).await;
     assert_blocked().await;

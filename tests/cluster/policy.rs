@@ -12,4 +12,5 @@ mod lagging_follower;
 mod one_path;
 mod requests;
 mod strict_validation;
+mod withdrawn_access;
 mod write_routes;

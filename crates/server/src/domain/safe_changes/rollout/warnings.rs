@@ -7,6 +7,7 @@ use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
 
+use super::affected;
 use super::progress::RolloutState;
 use super::record::Rollout;
 use super::storage::{self, RolloutPhase, StoredRollout};
@@ -22,14 +23,20 @@ use crate::platform::blocking;
 use crate::settings::units::format_duration;
 
 /// Returns the reasons a pending rollout may not behave as its author expects.
-pub(super) async fn collect(node: &Node, caller: &Caller, rollout: &Rollout) -> Vec<String> {
+pub(super) async fn collect(
+    node: &Node,
+    caller: &Caller,
+    rollout: &Rollout,
+    items: &[ChangeItem],
+) -> Vec<String> {
     if rollout.progress.state != RolloutState::Pending {
         return Vec::new();
     }
     let listeners = missing_listeners(node, caller, rollout).await;
     let warnings =
         listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
-    warnings.chain(rollout.strategy.gates.iter().filter_map(mistyped_placeholder)).collect()
+    let typos = rollout.strategy.gates.iter().filter_map(mistyped_placeholder);
+    warnings.chain(typos).chain(affected::by_changes(node, caller, items)).collect()
 }
 
 /// Returns the last rollout that was rolled back with one of these contents, or that was reverted and

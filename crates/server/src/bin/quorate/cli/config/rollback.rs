@@ -21,16 +21,14 @@ use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::redelivery;
 use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
-use crate::cli::safe_changes::submit::report::{
-    DryRunText, Submitted, UndoOutput, add_json_fields,
-};
+use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput, add_json_fields};
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::change_request::{ConfigChange, ConfigPublish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::response::ServerError;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
-    escape_control_chars, plain_text, pluralize, print_error, row, table,
+    escape_control_chars, plain_text, pluralize, print, print_error, row, table,
 };
 
 /// The explanation that an error gives when the server returns only some of a revision's history
@@ -38,7 +36,7 @@ use crate::terminal::output::{
 const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
 
 /// A planned rollback, as it is sent.
-struct RollbackRequest<'a> {
+struct PlannedRollback<'a> {
     args: &'a RollbackArgs,
     plan: &'a RollbackPlan,
     /// The changes of a partial revert. The rollback route reverts only whole revisions.
@@ -47,7 +45,7 @@ struct RollbackRequest<'a> {
     listing: String,
 }
 
-impl ChangePlan for RollbackRequest<'_> {
+impl ChangePlan for PlannedRollback<'_> {
     fn batches(&self) -> Vec<PlannedBatch<'_>> {
         let Self { args, plan, partial, .. } = self;
         if plan.steps.is_empty() && plan.is_complete {
@@ -146,7 +144,7 @@ impl RollbackArgs {
             partial.push(change(ctx, step).await?);
         }
         let listing = if asks { String::new() } else { listing(&plan) };
-        let mut request = RollbackRequest { args: &self, plan: &plan, partial, listing };
+        let mut request = PlannedRollback { args: &self, plan: &plan, partial, listing };
         let submitted = submit(ctx, &mut request, submission).await;
         let output = match submitted.map_err(|error| self.explain(&plan, error))? {
             Submitted::Requested(requested) => requested.output,
@@ -155,14 +153,11 @@ impl RollbackArgs {
                 ctx.format_result(&ChangesResult::default(), text).into()
             }
             Submitted::Rehearsed(verdict) => {
-                let text = DryRunText {
-                    preview: &preview,
-                    noun: "change",
-                    effect: &format!("{count} would change"),
-                    changes: plan.steps.len(),
-                    json: json!(ChangesResult::default()),
-                };
-                verdict.output(ctx, text)
+                let text = format!("{preview}dry run: {count} would change\n");
+                verdict
+                    .check("revert")
+                    .inspect_err(|_| print(if ctx.is_json { "" } else { &preview }))?;
+                ctx.format_result(&ChangesResult::default(), text).into()
             }
             Submitted::Written(written) => {
                 let result = written.result();

@@ -297,9 +297,52 @@ async fn looser_policy_names_the_rollouts_that_it_releases() {
         let created = body(&dev.admin.post("rollouts", &request).await);
         assert_eq!(created["warnings"], expected, "{created}");
         let stored = dev.admin.rollout(created["id"].as_u64().unwrap()).await;
-        assert!(!stored.to_string().contains("after this policy change"), "{stored}");
+        // The warnings depend on the caller, so the record must not store them.
+        assert_eq!(stored["warnings"], expected, "{stored}");
+        assert!(!stored["timeline"].to_string().contains("after this policy change"), "{stored}");
     }
     let lines = dev.run("namespace unfreeze dev --emergency test").await;
     assert_eq!(lines, [format!("quorate: warning: {unfrozen}")]);
     dev.admin.wait_for_state(held, "completed").await;
+}
+
+#[tokio::test]
+async fn waiver_of_steps_lapses_with_an_approval() {
+    // Without listeners, a rollout that needs no approval pauses unless its steps are waived.
+    let dev = FrozenNamespace::start(FREEZE_ONLY).await;
+    let author = dev.user("ada", "rw").await;
+    let strategy = json!({"steps": [{"percent": 100, "bake": "1h"}]});
+    let mut ids = Vec::new();
+    for name in ["removed", "kept"] {
+        let initial = dev.admin.changes(GROUP, name, "old");
+        ok(&dev.admin.post("changes", &json!({"changes": initial, "emergency": "test"})).await);
+        let changes = author.changes(GROUP, name, "new");
+        let id = author.request(&json!({"changes": changes, "strategy": strategy})).await;
+        let reviewer = dev.user(name, "rv").await;
+        ok(&reviewer.post(&format!("rollouts/{id}/approve"), &json!({"skipSteps": true})).await);
+        ok(&dev.admin.act(id, "approve").await);
+        ids.push(id);
+    }
+    dev.run("user remove removed").await;
+    dev.unfreeze().await;
+    dev.admin.wait_for_state(ids[0], "paused").await;
+    dev.admin.wait_for_state(ids[1], "completed").await;
+}
+
+#[tokio::test]
+async fn policy_removal_names_rollouts_to_its_author_and_reviewer() {
+    let dev = FrozenNamespace::start(ONE_APPROVAL).await;
+    dev.unfreeze().await;
+    let pending = submit(&dev.user("ada", "rw").await, "app").await;
+    let expected = format!("rollout {pending} no longer needs approval");
+    let is_named = |lines: Vec<String>| lines.iter().any(|line| line.contains(&expected));
+    let removal = "config delete dev/QUORATE/policy.json --emergency test";
+    assert!(is_named(dev.run(&format!("{removal} --dry-run")).await));
+
+    let change =
+        json!({"remove": {"namespace": "dev", "group": "QUORATE", "dataId": "policy.json"}});
+    let id = dev.admin.request(&json!({"changes": [change]})).await;
+    assert!(dev.admin.rollout(id).await["warnings"].to_string().contains(&expected));
+    assert_eq!(dev.admin.rollout(pending).await["warnings"], Value::Null);
+    assert!(is_named(dev.run(removal).await));
 }

@@ -166,3 +166,48 @@ async fn check_nothing_to_write(case: &Case<'_>, line: &str) {
     assert_states(case, &["rolled_back"], &run).await;
     assert_eq!(case.history().await, history, "{run}");
 }
+
+/// Starts a rollout that updates [`APP`] and creates `new.yaml`.
+async fn hold_with_creation(case: &Case<'_>) {
+    let changes = [case.change(APP, "held: true\n"), case.change("new.yaml", "new: 1\n")];
+    case.hold_rollout(&changes).await;
+    case.write_file("kept/new.yaml", "new: 1\n");
+    case.write_file("kept/app.yaml", OLD);
+}
+
+#[tokio::test]
+async fn abort_is_checked_against_the_state_that_it_leaves() {
+    let site = Site::start().await;
+    let user = &site.developer;
+    let keeping = [
+        "quorate apply -f kept --namespace=$NS --group=$GROUP",
+        "quorate config publish $NS/$GROUP/new.yaml kept/new.yaml",
+        "quorate config restore --namespace=$NS --to \"$(quorate config history $NS/$GROUP/new.yaml \
+         | awk 'NR == 2 { print $2 }')\"",
+    ];
+    let conditions = [Condition::Unprotected, Condition::Approval];
+    check_all(pairs(&keeping, &conditions), async |(line, condition)| {
+        let case = site.case().await;
+        hold_with_creation(&case).await;
+        condition.impose(&case).await;
+        let line = format!("{line} --abort-rollouts");
+        if matches!(condition, Condition::Approval) {
+            // The config would have to be created again.
+            return case.assert_rejected(user, &line, &[NEEDS_APPROVAL]).await;
+        }
+        case.dry_run(user, &line).await.assert_succeeds().assert_prints("the abort deletes");
+        case.run(user, &line).await.assert_succeeds().assert_prints("aborted rollout");
+        let kept = case.run(user, "quorate config get $NS/$GROUP/new.yaml").await;
+        kept.assert_succeeds().assert_prints("new: 1");
+    })
+    .await;
+
+    // The abort makes the deletion, so it needs no approval.
+    let case = site.case().await;
+    hold_with_creation(&case).await;
+    Condition::Approval.impose(&case).await;
+    let line = "quorate config delete $NS/$GROUP/new.yaml --abort-rollouts";
+    case.dry_run(user, line).await.assert_succeeds().assert_prints("would delete");
+    case.run(user, line).await.assert_succeeds().assert_prints("aborted rollout");
+    case.run(user, "quorate config get $NS/$GROUP/new.yaml").await.assert_fails_with("not found");
+}

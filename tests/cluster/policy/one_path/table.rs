@@ -63,6 +63,28 @@ async fn dry_run_and_command_have_expected_result_under_every_condition() {
     check_copy_without_overwrite(&site.case().await).await;
 }
 
+#[tokio::test]
+#[ignore = "upgrade: needs release 0.7.0"]
+async fn dry_run_agrees_with_command_on_earlier_release() {
+    use Condition::{
+        AdminEmergency, Approval, Freeze, ReadOnly, RolloutLock, Unprotected, Validation,
+    };
+    let site = Site::start_earlier_release().await;
+    let conditions =
+        [Unprotected, ReadOnly, Approval, Freeze, RolloutLock, Validation, AdminEmergency];
+    let mut cells = pairs(&conditions, &Command::ALL);
+    // That release has no dry run for the content of a revert.
+    cells.retain(|cell| !matches!(cell, (Validation, Command::Revert)));
+    check_all(cells, async |(condition, command)| {
+        let case = site.case().await;
+        command.prepare(&case).await;
+        condition.impose(&case).await;
+        check_cell(&case, condition, command).await;
+        case.abort_held_rollouts().await;
+    })
+    .await;
+}
+
 async fn check_cell(case: &Case<'_>, condition: Condition, command: Command) {
     let user = condition.user(case.site);
     let mut line = command.line();
@@ -127,7 +149,7 @@ async fn check_copy_without_overwrite(case: &Case<'_>) {
 }
 
 #[tokio::test]
-async fn undo_is_printed_without_terminal() {
+async fn only_bulk_commands_and_delete_print_undo_without_terminal() {
     let site = Site::start().await;
     check_all(Command::ALL, async |command| {
         let case = site.case().await;
@@ -135,7 +157,8 @@ async fn undo_is_printed_without_terminal() {
         let run = case.run(&site.developer, &command.line()).await;
         let output = &run.assert_succeeds().output;
         let on_stdout = command.prints_undo_on_stdout();
-        let on_stderr = !on_stdout;
+        // The other commands print it only on a terminal.
+        let on_stderr = command == Command::Delete;
         assert_eq!(output.stdout.contains(UNDO_PREFIX), on_stdout, "the undo on stdout\n{run}");
         assert_eq!(output.stderr.contains(UNDO_PREFIX), on_stderr, "the undo on stderr\n{run}");
     })

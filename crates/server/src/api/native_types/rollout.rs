@@ -85,7 +85,8 @@ pub struct RolloutView {
     pub clients: Option<ClientsByVersion>,
     /// Empty in a list.
     pub timeline: Vec<TimelineEntry>,
-    /// Only in the response to a creation, and omitted if there are none.
+    /// In the response to a creation. For a pending change of the policy, also in the responses of a
+    /// read and an approval. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -33,7 +33,7 @@ use crate::domain::safe_changes::rollout::create::{self, Created};
 use crate::domain::safe_changes::rollout::error::RolloutError;
 use crate::domain::safe_changes::rollout::open::{self, OpenChange};
 use crate::domain::safe_changes::rollout::storage::StoredRollout;
-use crate::domain::safe_changes::rollout::{query, recovery};
+use crate::domain::safe_changes::rollout::{affected, query, recovery};
 
 /// Returns the response for a failed operation on a rollout.
 pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
@@ -187,8 +187,13 @@ async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult<Jso
     let id = parse_id(&request.parts)?;
     let ip = request.author_address();
     let action = request::action(id, action, request.body(), request.caller(), ip)?;
+    let warnings = if action.action == RolloutAction::Approve {
+        affected::by_rollout(&app.node, request.caller(), id)
+    } else {
+        Vec::new()
+    };
     take_action(&app.node, &app.rollouts, &action, WriteMode::Commit, app.deadline()).await?;
-    let response = written(request, StatusCode::OK, id, Vec::new()).await?;
+    let response = written(request, StatusCode::OK, id, warnings).await?;
     Ok(response.audited(AuditSubject::from_body(&request.client, request.body())))
 }
 
@@ -262,7 +267,8 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
         ActionContext::with_current(&app.node, &caller, |context| {
             // The rollout may have advanced while the leader was queried.
             let stored = context.find(id)?;
-            let mut view = RolloutView { redelivery, ..view::detail(context, &stored) };
+            let warnings = affected::by_rollout(&app.node, &caller, id);
+            let mut view = RolloutView { redelivery, warnings, ..view::detail(context, &stored) };
             if live.step == stored.rollout.progress.step && !view.state.has_ended() {
                 (view.gates, view.clients) = (live.gates, live.clients);
             }

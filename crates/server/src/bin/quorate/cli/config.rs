@@ -297,8 +297,12 @@ async fn delete(
             return Ok(verdict.output(ctx, text));
         }
         Submitted::Unchanged => {
-            let text = format!("deleted {} by aborting its rollout\n", listed.join(", "));
-            return Ok(ctx.format_result(&ChangesResult::default(), text).into());
+            let verb = if is_dry_run { "dry run: would delete" } else { "deleted" };
+            let text = format!("{verb} {} by the abort\n", listed.join(", "));
+            let result = Received::from(ChangesResult::default());
+            return Ok(ctx
+                .format_result(&result.with_fields(json!({"removed": listed})), text)
+                .into());
         }
         Submitted::Written(written) => written.result(),
     };

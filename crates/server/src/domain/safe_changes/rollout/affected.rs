@@ -11,7 +11,7 @@ use super::access::{counted_approvals, is_author_permitted};
 use super::decision_context::{key_conflict, policy_conflict};
 use super::progress::{PauseReason, RolloutState};
 use super::record::Rollout;
-use super::storage::{RolloutPhase, StoredRollout};
+use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::Caller;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::retention::namespace_of;
@@ -63,6 +63,18 @@ pub(crate) fn by_access_change(before: &State, after: &State, caller: &Caller) -
         }
     }
     affected
+}
+
+/// Returns the warnings for the reviewers of a pending rollout, if it changes the policy.
+pub(crate) fn by_rollout(node: &Node, caller: &Caller, id: u64) -> Vec<String> {
+    let state = node.store().snapshot();
+    let changes_policy =
+        StoredRollout::find(&state, id).is_some_and(|StoredRollout { rollout, .. }| {
+            rollout.progress.state == RolloutState::Pending
+                && rollout.keys().iter().any(is_policy_key)
+        });
+    let items = changes_policy.then(|| storage::contents(&state, id)).flatten();
+    by_changes(node, caller, &items.unwrap_or_default())
 }
 
 /// Returns the warnings of [`by_policy_change`] for each policy among a write's changes.

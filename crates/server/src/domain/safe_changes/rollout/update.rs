@@ -290,6 +290,10 @@ impl<'a> RolloutUpdate<'a> {
         }
         if before.state == RolloutState::Pending && after.state != RolloutState::Pending {
             let counted = access::counted_approvals(state, &self.before.rollout);
+            // The record does not say who waived the steps, so it may be this reviewer.
+            if counted.len() < self.before.rollout.approvals.len() {
+                self.after.waivers.remove(&RolloutWaiver::NoListeners);
+            }
             self.after.approvals = counted.into_iter().cloned().collect();
         }
         transaction.kv = self.record_writes();

@@ -30,9 +30,10 @@ use crate::cli::applications::reach::{stored_draft, text_draft};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
-use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch, republish};
 use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput};
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
+use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::exit_code::CommandOutput;
@@ -54,6 +55,8 @@ struct RestoreRun<'a> {
     scope: RestoreScope,
     open: OpenRollouts,
     plan: LoadedPlan,
+    /// Before an abort, the writes that will bring back what it deletes. They are only checked.
+    kept: Vec<ConfigChange>,
 }
 
 impl ChangePlan for RestoreRun<'_> {
@@ -67,14 +70,36 @@ impl ChangePlan for RestoreRun<'_> {
                 drafts: rows.iter().map(|row| to_draft(plan, row)).collect(),
             }
         };
-        split_batches(&plan.report.changes).into_iter().map(batch).collect()
+        let kept = (!self.kept.is_empty()).then_some(PlannedBatch::Configs(&self.kept));
+        split_batches(&plan.report.changes).into_iter().map(batch).chain(kept).collect()
     }
 
     fn resume_arguments(&self) -> String {
         format!(" with --to {}", self.plan.report.revision)
     }
 
+    async fn expect_deletions(
+        &mut self,
+        ctx: &CommandContext,
+        deleted: &BTreeSet<ResourceName>,
+    ) -> Result<()> {
+        let report = &mut self.plan.report;
+        let mut differing = changed_names(report);
+        differing.extend(report.created_later.iter().map(ResourceName::from));
+        for name in deleted.difference(&differing) {
+            if self.scope.selects(name.parts()) && self.scope.exclusion(name.parts()).is_none() {
+                self.kept.extend(republish(ctx, name).await?);
+            }
+        }
+        report.changes.retain(|row| {
+            row.change.operation != RestoreOperation::Remove
+                || !deleted.contains(&ResourceName::from(&row.name))
+        });
+        Ok(())
+    }
+
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
+        self.kept.clear();
         let shown = changed_names(&self.plan.report);
         self.plan = self.args.plan(ctx, &self.scope).await?;
         if changed_names(&self.plan.report) != shown {
@@ -141,7 +166,7 @@ impl ConfigRestoreArgs {
         let scope = self.scope(ctx)?;
         let plan = self.plan(ctx, &scope).await?;
         let open = self.affected(open, &scope, &plan.report);
-        let mut run = RestoreRun { args: &self, scope, open: open.clone(), plan };
+        let mut run = RestoreRun { args: &self, scope, open: open.clone(), plan, kept: Vec::new() };
         run.present(ctx).await?;
         if let Some(obstacle) = self.obstacle(&run.plan.report) {
             print_error(&obstacle);
@@ -168,6 +193,7 @@ impl ConfigRestoreArgs {
             Submitted::Unchanged => (Vec::new(), "no changes\n".to_owned()),
             Submitted::Rehearsed(verdict) => {
                 verdict.check("restore")?;
+                let changes = pluralize(run.plan.report.changes.len() + run.kept.len(), "change");
                 (Vec::new(), format!("dry run: {changes} would be made\n"))
             }
             Submitted::Requested(requested) => (requested.results, requested.output.text),

@@ -18,6 +18,8 @@ use crate::terminal::output::print_error;
 #[derive(Default, Clone)]
 pub(in crate::cli) struct OpenRollouts {
     rows: Vec<OpenChangeRow>,
+    /// The configurations that running and paused rollouts have created, also outside the command's.
+    created: Vec<OpenChangeRow>,
 }
 
 impl OpenRollouts {
@@ -47,7 +49,12 @@ impl OpenRollouts {
         if response.status == 404 {
             return Ok(Self::default());
         }
-        Ok(Self { rows: parse_response::<OpenChangeList>(&response)?.changes })
+        let rows = parse_response::<OpenChangeList>(&response)?.changes;
+        let is_created = |row: &&OpenChangeRow| {
+            row.state.is_active() && row.operation == PlannedOperation::Create
+        };
+        let created = rows.iter().filter(is_created).cloned().collect();
+        Ok(Self { rows, created })
     }
 
     /// Keeps only the changes to the configurations that the command manages.
@@ -57,6 +64,12 @@ impl OpenRollouts {
     ) -> Self {
         self.rows.retain(|row| is_managed(&ResourceName::from(&row.name), row.operation));
         self
+    }
+
+    /// Returns the configurations that aborting these rollouts deletes.
+    pub(super) fn deleted_by_abort(&self, ids: &BTreeSet<u64>) -> BTreeSet<ResourceName> {
+        let rows = self.created.iter().filter(|row| ids.contains(&row.rollout));
+        rows.map(|row| ResourceName::from(&row.name)).collect()
     }
 
     pub(super) fn first_change_of(&self, id: u64) -> Option<&OpenChangeRow> {

@@ -25,7 +25,7 @@ use crate::cli::context::paging::{ListRow, RowList};
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
-    escape_control_chars, or_dash, plain_text, row, table, truncation_note,
+    escape_control_chars, or_dash, plain_text, print_error, row, table, truncation_note,
 };
 
 impl ListRow for RolloutView {
@@ -69,6 +69,9 @@ impl ApiCommand for RolloutCommand {
             json!({"reason": note})
         };
         let rollout: Received<RolloutView> = ctx.server.post_json(&path, &body).await?;
+        for warning in &rollout.warnings {
+            print_error(&format!("warning: {warning}"));
+        }
         if action == RolloutAction::Revert {
             ctx.note_change(ReachRequest::Rollout(id), false).await;
         }

@@ -98,19 +98,30 @@ pub(in crate::cli) async fn submit(
     submission: Submission,
 ) -> Result<Submitted> {
     let mut notes = PrintedNotes::default();
-    let batches = plan.batches();
-    let has_changes = !batches.is_empty();
     if !submission.flags.abort_rollouts {
-        submission.open.check(ctx, &batches.iter().flat_map(PlannedBatch::names).collect())?;
-    }
-    if submission.is_dry_run {
-        return submission.dry_run(ctx, &batches).await;
+        submission
+            .open
+            .check(ctx, &plan.batches().iter().flat_map(PlannedBatch::names).collect())?;
     }
     let mut verdict = Verdict::default();
     // Ask nothing, abort nothing and write no batch if the server would reject a later step.
-    if submission.question.is_some() || submission.aborts() || batches.len() > 1 {
-        verdict = submission.check(ctx, &batches).await?;
+    if submission.is_dry_run
+        || submission.question.is_some()
+        || submission.aborts()
+        || plan.batches().len() > 1
+    {
+        verdict = submission.rehearse(ctx, &plan.batches()).await?;
     }
+    let deleted = submission.open.deleted_by_abort(&verdict.aborted);
+    if !deleted.is_empty() {
+        plan.expect_deletions(ctx, &deleted).await?;
+        verdict = submission.rehearse(ctx, &plan.batches()).await?;
+    }
+    if submission.is_dry_run {
+        return submission.report_dry_run(ctx, &plan.batches(), verdict).await;
+    }
+    submission.check(&verdict)?;
+    let has_changes = !plan.batches().is_empty();
     if let Some(question) = &submission.question
         && (has_changes || !verdict.aborted.is_empty())
     {
@@ -120,17 +131,19 @@ pub(in crate::cli) async fn submit(
         plan.refresh(ctx).await?;
         if submission.aborts() {
             // The reply can take minutes, and an abort cannot be undone.
-            verdict = submission.check(ctx, &plan.batches()).await?;
+            verdict = submission.rehearse(ctx, &plan.batches()).await?;
+            submission.check(&verdict)?;
         }
     }
     if !verdict.aborted.is_empty() {
+        notes.print(&verdict.notes);
         OpenRollouts::abort(ctx, &verdict.aborted).await?;
         plan.replan(ctx).await?;
     }
     let batches = plan.batches();
     let accepted = submission.send(ctx, &batches, &plan.resume_arguments()).await?;
-    for it in &accepted {
-        notes.print(&it.notes(&submission.flags, false));
+    for (batch, accepted) in batches.iter().zip(&accepted) {
+        notes.print(&accepted.notes(batch, &submission.flags, false));
     }
     warn_about_rules(ctx, &batches).await;
     let Submission { flags, undo, .. } = &submission;
@@ -142,6 +155,18 @@ impl Submission {
         self.flags.abort_rollouts && !self.open.ids().is_empty()
     }
 
+    /// Returns the way to get approval for the batches.
+    fn approval_advice(&self, batches: &[PlannedBatch<'_>]) -> &str {
+        let is_atomic_across_namespaces = matches!(batches, [only] if only.namespaces().len() > 1);
+        match &self.approval_advice {
+            Some(advice) => advice,
+            None if is_atomic_across_namespaces => {
+                "repeat the command with --request-approval, for one namespace at a time"
+            }
+            None => "repeat the command with --request-approval",
+        }
+    }
+
     async fn rehearse(
         &self,
         ctx: &CommandContext,
@@ -150,31 +175,31 @@ impl Submission {
         let Self { flags, open, is_dry_run, .. } = self;
         let rehearsal = Rehearsal { ctx, flags, open, is_dry_run: *is_dry_run };
         let mut verdict = rehearsal.run(batches).await?;
+        let advice = self.approval_advice(batches);
         for refusal in &mut verdict.refusals {
-            rejection::add_next_step(
-                ctx,
-                &mut refusal.error,
-                flags,
-                self.approval_advice.as_deref(),
-            );
+            rejection::add_next_step(ctx, &mut refusal.error, flags, advice);
+        }
+        if verdict.refusals.is_empty() {
+            let deleted = open.deleted_by_abort(&verdict.aborted).into_iter();
+            let note = |name| format!("note: the abort deletes {name}, which its rollout created");
+            verdict.notes.extend(deleted.map(note));
         }
         Ok(verdict)
     }
 
     /// Fails if the server would reject a step of the real command.
-    async fn check(&self, ctx: &CommandContext, batches: &[PlannedBatch<'_>]) -> Result<Verdict> {
-        let verdict = self.rehearse(ctx, batches).await?;
-        let Some(refusal) = verdict.refusals.first() else { return Ok(verdict) };
+    fn check(&self, verdict: &Verdict) -> Result<()> {
+        let Some(refusal) = verdict.refusals.first() else { return Ok(()) };
         let error = anyhow::Error::from(refusal.error.clone());
         Err(if self.aborts() { error.context("no rollout was aborted") } else { error })
     }
 
-    async fn dry_run(
+    async fn report_dry_run(
         &self,
         ctx: &CommandContext,
         batches: &[PlannedBatch<'_>],
+        verdict: Verdict,
     ) -> Result<Submitted> {
-        let verdict = self.rehearse(ctx, batches).await?;
         PrintedNotes::default().print(&verdict.notes);
         if verdict.refusals.is_empty() {
             for id in &verdict.aborted {
@@ -207,7 +232,7 @@ impl Submission {
                     continue;
                 }
                 Err(error) => {
-                    rejection::explain(ctx, error, &self.flags, self.approval_advice.as_deref())
+                    rejection::explain(ctx, error, &self.flags, self.approval_advice(batches))
                 }
             };
             if accepted.is_empty() {

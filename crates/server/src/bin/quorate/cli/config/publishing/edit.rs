@@ -197,7 +197,8 @@ async fn publish_draft(
     plan.refresh(ctx).await?;
     // Repeating the command would start again from the stored content.
     let file = shell::quote(&draft.file.to_string_lossy());
-    let request = format!("config publish {} {file} --request-approval", name.to_shell_words());
+    let mut request = format!("config publish {} {file} --request-approval", name.to_shell_words());
+    request.extend(ctx.note.as_ref().map(|note| format!(" {}", shell::option("--note", note))));
     let approval_advice = Some(format!("request it with `{}`", ctx.command(&request)));
     let submission =
         Submission { flags: approval.into(), question, approval_advice, ..Submission::default() };

@@ -24,7 +24,7 @@ use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
-use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch, republish};
 use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput};
 use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{
@@ -77,6 +77,22 @@ impl ChangePlan for PlannedUpload<'_> {
 
     fn preamble(&self) -> &str {
         &self.plan.text
+    }
+
+    async fn expect_deletions(
+        &mut self,
+        ctx: &CommandContext,
+        deleted: &BTreeSet<ResourceName>,
+    ) -> Result<()> {
+        let plan = &mut self.plan;
+        plan.changes.retain(|it| it.as_publish().is_some() || !deleted.contains(&it.name()));
+        for name in deleted.iter().filter(|name| self.input.configs.contains_key(name)) {
+            if plan.changes.iter().all(|change| change.name() != *name) {
+                plan.changes.extend(republish(ctx, name).await?);
+                plan.record("created", name, &format!("+ {name} (again, after the abort)"));
+            }
+        }
+        Ok(())
     }
 
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {

@@ -140,6 +140,7 @@ pub(super) fn details(ctx: &CommandContext, rollout: &RolloutView) -> String {
             &format!("Rollout {id} had the same content and was rolled back."),
         ]));
     }
+    fields.extend(rollout.warnings.iter().map(|warning| row(["Warning", warning])));
     if let Some(clients) = rollout.unrecovered.as_ref().filter(|it| !it.is_empty()) {
         fields.push(row(["Not recovered", &clients.join(", ")]));
     }

@@ -46,7 +46,8 @@ pub(super) async fn post(ctx: &CommandContext, path: &str, mut body: Value) -> R
             "emergency" => bail!("the server does not support policies: omit --emergency"),
             "requestApproval" => bail!(
                 "the server cannot request approval for a revert: upgrade it, or publish the earlier \
-                 content with --request-approval"
+                 content with --request-approval. If a rollout made the change, `rollout revert ID` \
+                 undoes it without approval"
             ),
             "expectedRevision" => print_error(
                 "warning: this server is too old to detect a change made during the rollback",
@@ -95,7 +96,12 @@ async fn rejection(
         outcome => outcome?,
     };
     if let Some(reason) = outcome.policy_reason.clone().filter(|_| ctx.emergency.is_none()) {
-        return Ok(Some(rejected(reason)));
+        // That release's advice names `config publish`, whatever the command.
+        let requirement = reason.split_once("; request the change").map(|(head, _)| ServerError {
+            code: "approval_required".to_owned(),
+            ..rejected(head.to_owned())
+        });
+        return Ok(Some(requirement.unwrap_or_else(|| rejected(reason))));
     }
     let Some(id) = open.lock_on(name) else {
         let is_content_rejected = publish.is_some() && !outcome.is_blocked_by_policy;

@@ -1,5 +1,7 @@
 //! The changes that a command passes to [`submit`](super::submit).
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use quorate::api::native_types::reach::ReachDraft;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
@@ -7,7 +9,8 @@ use serde_json::Value;
 
 use crate::cli::applications::reach::draft_of;
 use crate::cli::context::CommandContext;
-use crate::client::change_request::{ConfigChange, ConfigPublish, split_batches};
+use crate::client::change_request::{ConfigChange, ConfigPublish, publish, split_batches};
+use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 
 /// The changes that a command has planned.
@@ -30,11 +33,31 @@ pub(in crate::cli) trait ChangePlan {
         Ok(())
     }
 
-    /// Runs after `--abort-rollouts`, because an abort deletes the configurations that its rollout has
-    /// created.
+    /// Runs before `--abort-rollouts` deletes the configurations that the rollouts have created. The
+    /// plan drops their deletions and adds a publish for each one that it keeps, so that the dry run
+    /// checks the writes that will follow the abort.
+    async fn expect_deletions(
+        &mut self,
+        _ctx: &CommandContext,
+        _deleted: &BTreeSet<ResourceName>,
+    ) -> Result<()> {
+        Ok(())
+    }
+
+    /// Runs after `--abort-rollouts`, to plan against the state that it has left.
     async fn replan(&mut self, _ctx: &CommandContext) -> Result<()> {
         Ok(())
     }
+}
+
+/// Returns the publish of the content and metadata that a configuration has now, if it exists.
+pub(in crate::cli) async fn republish(
+    ctx: &CommandContext,
+    name: &ResourceName,
+) -> Result<Option<ConfigChange>> {
+    let current = ctx.fetch_latest(name).await?;
+    let content = current.content();
+    Ok(content.map(|it| publish(name, it, &FileMetadata::default(), &current).into()))
 }
 
 /// One atomic request.
@@ -78,6 +101,10 @@ impl PlannedBatch<'_> {
         }
     }
 
+    pub(super) fn namespaces(&self) -> BTreeSet<String> {
+        self.names().into_iter().map(|name| name.namespace).collect()
+    }
+
     pub(super) fn drafts(&self) -> Vec<ReachDraft> {
         match self {
             Self::Configs(changes) => changes.iter().map(draft_of).collect(),
@@ -95,7 +122,7 @@ impl PlannedBatch<'_> {
 pub(in crate::cli) struct AtomicPlan {
     pub(in crate::cli) changes: Vec<ConfigChange>,
     /// The publish of content that its configuration already has.
-    pub(in crate::cli) unchanged: Option<ConfigPublish>,
+    unchanged: Option<ConfigPublish>,
 }
 
 impl AtomicPlan {
@@ -118,6 +145,17 @@ impl ChangePlan for AtomicPlan {
         split_batches(&self.changes, true).into_iter().map(PlannedBatch::Configs).collect()
     }
 
+    async fn expect_deletions(
+        &mut self,
+        _ctx: &CommandContext,
+        deleted: &BTreeSet<ResourceName>,
+    ) -> Result<()> {
+        self.changes.retain(|it| it.as_publish().is_some() || !deleted.contains(&it.name()));
+        let kept = self.unchanged.take_if(|it| deleted.contains(&ResourceName::from(&it.name)));
+        self.changes.extend(kept.map(ConfigChange::from));
+        Ok(())
+    }
+
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
         for change in std::mem::take(&mut self.changes) {
             let exists = ctx.fetch_latest(&change.name()).await?.content().is_some();
@@ -126,11 +164,6 @@ impl ChangePlan for AtomicPlan {
                 ConfigChange::Publish(publish) => self.changes.push(publish.into_creation().into()),
                 ConfigChange::Remove { .. } => {}
             }
-        }
-        if let Some(publish) = self.unchanged.take()
-            && ctx.fetch_latest(&ResourceName::from(&publish.name)).await?.content().is_none()
-        {
-            self.changes.push(publish.into_creation().into());
         }
         Ok(())
     }

@@ -72,7 +72,7 @@ impl Rehearsal<'_> {
             Ok(accepted) => {
                 // Spare the rollout that already has these changes.
                 verdict.aborted.retain(|id| Some(*id) != accepted.rollout());
-                verdict.notes.extend(accepted.notes(self.flags, true));
+                verdict.notes.extend(accepted.notes(batch, self.flags, true));
                 return Ok(Vec::new());
             }
             Err(error) if error.is::<NoDryRun>() => older_server::rehearse(self.ctx, batch).await?,

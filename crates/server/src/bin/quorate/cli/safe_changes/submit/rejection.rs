@@ -27,7 +27,7 @@ pub(super) fn explain(
     ctx: &CommandContext,
     error: anyhow::Error,
     flags: &RolloutFlags,
-    approval_advice: Option<&str>,
+    approval_advice: &str,
 ) -> anyhow::Error {
     let Some(mut rejection) = ServerError::of(&error).cloned() else { return error };
     add_next_step(ctx, &mut rejection, flags, approval_advice);
@@ -38,7 +38,7 @@ pub(super) fn add_next_step(
     ctx: &CommandContext,
     error: &mut ServerError,
     flags: &RolloutFlags,
-    approval_advice: Option<&str>,
+    approval_advice: &str,
 ) {
     // A denial has advice for an administrator, which is not meant to be pasted.
     if error.status == 403 {
@@ -46,8 +46,7 @@ pub(super) fn add_next_step(
     }
     error.message = with_connection(&error.message, &ctx.connection_words);
     if let Some(requirement) = policy_requirement(error) {
-        let advice = approval_advice.unwrap_or("repeat the command with --request-approval");
-        error.message = format!("{requirement}; {advice}");
+        error.message = format!("{requirement}; {approval_advice}");
     } else if let (Some(probe), Some(name)) = (&flags.probe, error.detail("strategy")) {
         let name = format!("{name:?}");
         let namespace = error.detail("namespace").unwrap_or_default();
@@ -67,6 +66,10 @@ pub(super) fn add_next_step(
 
 /// Describes what the policy requires, if a rollout would satisfy it.
 fn policy_requirement(error: &ServerError) -> Option<String> {
+    if error.code == "approval_required" && error.details.is_empty() {
+        // The fallback for an older server's dry run has only the description.
+        return Some(error.message.clone());
+    }
     let parts = ["namespace", "group", "dataId"].map(|name| error.detail(name));
     let config = parts.into_iter().collect::<Option<Vec<_>>>()?.join("/");
     let need = match error.code.as_str() {

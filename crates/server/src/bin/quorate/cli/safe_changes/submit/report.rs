@@ -266,7 +266,7 @@ fn undo_command(
     result: &ChangesResult,
 ) -> Option<String> {
     let revision = result.revision.filter(|_| result.rollout.is_none())?;
-    let namespaces: BTreeSet<_> = batch.names().into_iter().map(|name| name.namespace).collect();
+    let namespaces = batch.namespaces();
     // `config revert` changes only the selected namespace, which a profile may set.
     let namespace = namespaces.first().filter(|_| namespaces.len() == 1);
     let scope = shell::option("-n", namespace.map_or("", String::as_str));

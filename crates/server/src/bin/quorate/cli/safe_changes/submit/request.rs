@@ -12,7 +12,7 @@ use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
 use crate::client::change_request::{CHANGES_PATH, ConfigChange};
 use crate::client::response::{Received, parse_response};
-use crate::terminal::output::plain_text;
+use crate::terminal::output::{plain_text, pluralize};
 
 /// The response to a batch that the server has accepted.
 pub(super) enum Accepted {
@@ -46,16 +46,21 @@ impl Accepted {
         }
     }
 
-    /// Returns the warnings and notes, which are the same for a dry run.
-    pub(super) fn notes(&self, flags: &RolloutFlags, is_dry_run: bool) -> Vec<String> {
-        let (warnings, needs_approval) = match self {
+    /// Returns the warnings and notes about the batch.
+    pub(super) fn notes(
+        &self,
+        batch: &PlannedBatch<'_>,
+        flags: &RolloutFlags,
+        is_dry_run: bool,
+    ) -> Vec<String> {
+        let (warnings, approvals) = match self {
             Self::Result(result) => {
                 // An older server does not report the approvals of a restore's rollout.
                 let is_direct =
                     result.reverted_rollout.is_some() || !is_dry_run && result.rollout.is_none();
-                (&result.warnings, result.required_approvals.map_or(!is_direct, |it| it > 0))
+                (&result.warnings, result.required_approvals.or(is_direct.then_some(0)))
             }
-            Self::Rollout { view, .. } => (&view.warnings, view.required_approvals > 0),
+            Self::Rollout { view, .. } => (&view.warnings, Some(view.required_approvals)),
         };
         let mut notes: Vec<_> = warnings.iter().map(|it| format!("warning: {it}")).collect();
         if let Self::Result(result) = self
@@ -63,8 +68,19 @@ impl Accepted {
         {
             notes.push(format!("note: this is the revert of rollout {id}, which no policy blocks"));
         }
-        if flags.request_approval && !needs_approval {
-            notes.push("note: no approval is required, so the change proceeds without one".into());
+        // An import can have a rollout for each namespace.
+        let place = batch.namespaces().first().map(|it| format!(" in namespace {it:?}"));
+        let place = place.unwrap_or_default();
+        match approvals.filter(|_| flags.request_approval) {
+            Some(0) => notes.push(format!(
+                "note: no approval is required{place}, so the change proceeds without one"
+            )),
+            // The output of the real request has the number.
+            Some(count) if is_dry_run => notes.push(format!(
+                "note: the change{place} needs {}",
+                pluralize(count as usize, "approval")
+            )),
+            Some(_) | None => {}
         }
         if let Self::Rollout { view, .. } = self
             && flags.probe.is_some()

@@ -7,6 +7,7 @@ pub(crate) mod client_read;
 mod content_check;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
+pub mod dubbo;
 pub(crate) mod freezes;
 pub(crate) mod gray_list;
 pub(crate) mod history;

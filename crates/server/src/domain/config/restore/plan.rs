@@ -10,6 +10,7 @@ use super::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget, Un
 use super::version::RestoredVersion;
 use crate::auth::{Action, Caller};
 use crate::domain::ai::stored_configs::registry_check::check_replacement;
+use crate::domain::config::dubbo::is_published_by_dubbo;
 use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::config::omissions::Omission;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -30,6 +31,11 @@ impl RestoreScope {
     pub fn selects(&self, [namespace, group, _]: [&str; 3]) -> bool {
         self.namespace.as_ref().is_none_or(|selected| selected.as_str() == namespace)
             && self.group.as_ref().is_none_or(|selected| selected == group)
+    }
+
+    /// Returns whether a selected config is deleted if it did not exist at the target.
+    pub fn deletes(&self, name: [&str; 3]) -> bool {
+        self.prunes && !is_published_by_dubbo(name)
     }
 
     /// Returns the report for a selected config whose kind is not restored.
@@ -166,7 +172,9 @@ impl RestorePlan {
             PastVersion::Current(_) => return self.unchanged += 1,
             PastVersion::Unknown(reason) => return self.unknown.push((key.clone(), reason)),
             PastVersion::Absent if current.is_none() => return,
-            PastVersion::Absent if !scope.prunes => return self.created_later.push(key.clone()),
+            PastVersion::Absent if !scope.deletes(key.parts()) => {
+                return self.created_later.push(key.clone());
+            }
             PastVersion::Absent => (None, None),
             PastVersion::Stored { entry, history_id } => {
                 (Some(RestoredVersion::from(&entry)), Some(history_id))

@@ -11,7 +11,7 @@ use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::parse_response;
-use crate::terminal::output::print_error;
+use crate::terminal::output::{pluralize, print_error};
 
 /// Maximum number of warnings for one reason and group.
 const MAX_SIMILAR: usize = 20;
@@ -29,6 +29,14 @@ pub(in crate::cli) fn warn(omissions: &[Omission]) {
         if messages.len() > MAX_SIMILAR {
             print_error(&format!("warning: and {} more like these", messages.len() - MAX_SIMILAR));
         }
+    }
+}
+
+/// Returns the line that counts the configurations that were left to Dubbo, if there are any.
+pub(super) fn dubbo_line(count: usize) -> String {
+    match count {
+        0 => String::new(),
+        _ => format!("! kept {} that Dubbo publishes\n", pluralize(count, "configuration")),
     }
 }
 

@@ -12,6 +12,7 @@ use quorate::api::native_types::reach::ReachDraft;
 use quorate::api::native_types::restore::{RestorePart, RestorePlanReport, RestoreRow};
 use quorate::codec::date::iso8601;
 use quorate::domain::config::atomic_changes::MAX_PARTS;
+use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::omissions::OmissionReason;
 use quorate::domain::config::restore::MAX_BATCH_BYTES;
 use quorate::domain::config::restore::past_state::{RestoreTarget, UnknownReason};
@@ -140,7 +141,7 @@ impl ConfigRestoreArgs {
         let open = OpenRollouts::load(ctx).await?;
         let scope = self.scope(ctx)?;
         let plan = self.plan(ctx, &scope).await?;
-        let open = self.affected(open, &scope, &plan.report);
+        let open = Self::affected(open, &scope, &plan.report);
         let mut run = RestoreRun { args: &self, scope, open: open.clone(), plan };
         run.present(ctx).await?;
         if let Some(obstacle) = self.obstacle(&run.plan.report) {
@@ -181,7 +182,6 @@ impl ConfigRestoreArgs {
 
     /// Keeps the changes of open rollouts that would alter the result of the restore.
     fn affected(
-        &self,
         open: OpenRollouts,
         scope: &RestoreScope,
         report: &RestorePlanReport,
@@ -192,7 +192,7 @@ impl ConfigRestoreArgs {
             let is_selected =
                 scope.selects(name.parts()) && scope.exclusion(name.parts()).is_none();
             let is_later = operation == PlannedOperation::Create || kept.contains(name);
-            changed.contains(name) || is_selected && (self.prune || !is_later)
+            changed.contains(name) || is_selected && (scope.deletes(name.parts()) || !is_later)
         })
     }
 
@@ -241,9 +241,12 @@ impl ConfigRestoreArgs {
             };
             print(&format!("{sign} {name}{fields}\n{}", diff(ctx, plan, &name, row).await?));
         }
-        for name in report.created_later.iter().map(ResourceName::from) {
+        let (dubbo, others): (Vec<_>, Vec<_>) =
+            report.created_later.iter().partition(|name| is_published_by_dubbo(name.parts()));
+        for name in others.into_iter().map(ResourceName::from) {
             print(&format!("! {name} was created later; pass --prune to delete it\n"));
         }
+        print(&omissions::dubbo_line(dubbo.len()));
         for row in &report.unknown {
             let reason = match row.reason {
                 UnknownReason::Trimmed => "its history was trimmed",

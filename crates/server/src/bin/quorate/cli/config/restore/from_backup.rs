@@ -16,7 +16,9 @@ use quorate::domain::config::restore::leftovers::{NOT_RESTARTED, grays_at};
 use quorate::domain::config::restore::past_state::{
     InvalidTarget, PastState, PastVersion, RestoreTarget,
 };
-use quorate::domain::config::restore::plan::{RestoreChange, RestoreScope, invalid_version};
+use quorate::domain::config::restore::plan::{
+    RestoreChange, RestoreOperation, RestoreScope, invalid_version,
+};
 use quorate::domain::config::restore::version::RestoredVersion;
 use quorate_core::content::Md5;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
@@ -235,7 +237,13 @@ impl LoadedPlan {
             RestoreTarget::Time(time) => request.time = Some(time.0),
         }
         let report = ctx.server.post_json("/quorate/v1/restore/plan", &request).await;
-        Ok(Self { report: report.map_err(explain_unsupported)?, ..Self::default() })
+        let mut report: RestorePlanReport = report.map_err(explain_unsupported)?;
+        // An older server also plans to delete what Dubbo publishes.
+        let kept = report.changes.extract_if(.., |row| {
+            row.change.operation == RestoreOperation::Remove && !scope.deletes(row.name.parts())
+        });
+        report.created_later.extend(kept.map(|row| row.name));
+        Ok(Self { report, ..Self::default() })
     }
 
     /// Takes the unknown versions from an earlier backup. A configuration that it lacks stays unknown,
@@ -335,7 +343,7 @@ impl LoadedPlan {
                 return Ok(());
             }
             PastVersion::Absent if row.is_none() => return Ok(()),
-            PastVersion::Absent if !scope.prunes => {
+            PastVersion::Absent if !scope.deletes(key.parts()) => {
                 report.created_later.push(key.into());
                 return Ok(());
             }

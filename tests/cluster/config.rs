@@ -1,6 +1,7 @@
 //! Tests of configuration history, restores, listeners and long polls.
 
 mod compare_and_set;
+mod gitops;
 mod gray_delivery;
 mod gray_quota;
 mod history;

@@ -17,7 +17,7 @@ pub mod date;
 pub mod excerpt;
 pub(crate) mod fast_hash;
 pub mod form;
-pub(crate) mod glob;
+pub mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
 pub mod hex_and_address;

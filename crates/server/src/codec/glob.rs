@@ -3,7 +3,7 @@
 
 /// Returns whether a pattern matches a string. Each literal piece is searched once, left to right,
 /// so matching never backtracks.
-pub(crate) fn matches(pattern: &str, text: &str) -> bool {
+pub fn matches(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut rest_of_text) = text.strip_prefix(first) else { return false };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));

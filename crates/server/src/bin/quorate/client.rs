@@ -14,6 +14,7 @@ pub(crate) mod endpoints;
 mod failover;
 pub(crate) mod identity;
 pub(crate) mod lenient_serde;
+pub(crate) mod name_pattern;
 mod options;
 pub(crate) mod resource_name;
 pub(crate) mod response;

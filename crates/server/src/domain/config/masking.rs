@@ -9,6 +9,7 @@
 
 pub(crate) mod definitions;
 pub(crate) mod detection;
+mod disclosure;
 pub(crate) mod embedded;
 mod names;
 pub mod rules;

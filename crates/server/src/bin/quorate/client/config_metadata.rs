@@ -1,20 +1,24 @@
 //! The metadata of a configuration, and the `about.toml` file that stores it in a directory.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::archive::ArchiveItem;
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
+use super::name_pattern::NamePattern;
 use super::resource_name::ResourceName;
 use crate::terminal::text_file;
 
 /// The name of the metadata file at the root of a directory.
 pub(crate) const METADATA_FILE: &str = "about.toml";
+
+/// The section of [`METADATA_FILE`] that lists the configurations that the directory does not manage.
+pub(crate) const UNMANAGED_SECTION: &str = "unmanaged";
 
 /// The metadata of a configuration. In a publish, a field that is `None` keeps its stored value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,52 +123,163 @@ fn deserialize_tags<'de, D: Deserializer<'de>>(
     }
 }
 
-/// The sections of [`METADATA_FILE`], keyed by the relative path of the file that each describes.
-#[derive(Debug, Default, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct MetadataFile(BTreeMap<String, FileMetadata>);
+/// The content of [`METADATA_FILE`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct MetadataFile {
+    /// The sections, keyed by the relative path of the file that each describes.
+    sections: BTreeMap<String, FileMetadata>,
+    unmanaged: Vec<NamePattern>,
+}
+
+/// The fields of [`UNMANAGED_SECTION`]. Releases that do not know the section reject its field, so
+/// they fail instead of pruning those configurations.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UnmanagedSection {
+    patterns: Vec<String>,
+}
+
+impl<'de> Deserialize<'de> for MetadataFile {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(SectionVisitor)
+    }
+}
+
+/// Reads one section at a time, so that an error has the position of its section.
+struct SectionVisitor;
+
+impl<'de> de::Visitor<'de> for SectionVisitor {
+    type Value = MetadataFile;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a table of sections")
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<MetadataFile, A::Error> {
+        let mut file = MetadataFile::default();
+        while let Some(key) = map.next_key::<String>()? {
+            if key == UNMANAGED_SECTION {
+                let added = file.add_unmanaged(map.next_value()?);
+                added.map_err(|error| de::Error::custom(format_args!("[{key}]: {error:#}")))?;
+            } else {
+                file.sections.insert(key, map.next_value()?);
+            }
+        }
+        Ok(file)
+    }
+}
 
 impl MetadataFile {
-    /// Reads the file in `directory`. A missing file has no sections.
-    pub(crate) fn read(directory: &Path) -> Result<Self> {
-        let path = directory.join(METADATA_FILE);
+    fn add_unmanaged(&mut self, section: toml::Value) -> Result<()> {
+        ensure!(
+            section.is_table(),
+            "expected a section with a line such as patterns = [\"*/*/secrets.yaml\"]"
+        );
+        // A flat directory can have a file with the name of the section.
+        if let Ok(metadata) = section.clone().try_into::<FileMetadata>() {
+            self.sections.insert(UNMANAGED_SECTION.to_owned(), metadata);
+            return Ok(());
+        }
+        let UnmanagedSection { patterns } = section.try_into()?;
+        self.unmanaged = patterns.iter().map(|it| NamePattern::parse(it)).collect::<Result<_>>()?;
+        Ok(())
+    }
+
+    /// Returns the files in `directory` that have the name [`METADATA_FILE`], in any case.
+    pub(crate) fn find(directory: &Path) -> Vec<PathBuf> {
+        let mut paths: Vec<_> = match fs::read_dir(directory) {
+            Ok(entries) => entries
+                .flatten()
+                .filter(|entry| entry.file_name().eq_ignore_ascii_case(METADATA_FILE))
+                .map(|entry| entry.path())
+                .collect(),
+            // The files of a directory that cannot be listed may still be readable.
+            Err(_) => vec![directory.join(METADATA_FILE)],
+        };
+        paths.retain(|path| path.is_file());
+        paths
+    }
+
+    /// Returns the path of the file in `directory`, which need not exist.
+    pub(crate) fn path_in(directory: &Path) -> Result<PathBuf> {
+        match &Self::find(directory)[..] {
+            [] => Ok(directory.join(METADATA_FILE)),
+            [path] => Ok(path.clone()),
+            [a, b, ..] => bail!("found both {} and {}; merge them", a.display(), b.display()),
+        }
+    }
+
+    /// Reads the file. A missing file has no sections.
+    pub(crate) fn read(path: &Path) -> Result<Self> {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = text_file::read_unicode(&path)?;
+        let text = text_file::read_unicode(path)?;
         toml::from_str(&text).with_context(|| format!("invalid {}", path.display()))
     }
 
-    /// Writes the file in `directory`, unless it would be new and empty.
-    pub(crate) fn write(&self, directory: &Path) -> Result<()> {
-        let path = directory.join(METADATA_FILE);
-        if self.0.is_empty() && !path.exists() {
-            return Ok(());
+    /// Writes the file, without the comments that it had.
+    pub(crate) fn write(&self, path: &Path) -> Result<()> {
+        let mut parts = Vec::new();
+        if !self.unmanaged.is_empty() {
+            let patterns = self.unmanaged.iter().map(NamePattern::text).collect();
+            let section = BTreeMap::from([(UNMANAGED_SECTION, UnmanagedSection { patterns })]);
+            parts.push(toml::to_string(&section)?);
         }
-        fs::write(&path, toml::to_string(&self.0)?)
+        if !self.sections.is_empty() {
+            parts.push(toml::to_string(&self.sections)?);
+        }
+        fs::write(path, parts.join("\n"))
             .with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Returns the patterns of the configurations that the directory does not manage.
+    pub(crate) fn unmanaged(&self) -> &[NamePattern] {
+        &self.unmanaged
     }
 
     /// Replaces the section of a configuration. Empty metadata removes the section.
     pub(crate) fn set(&mut self, name: &ResourceName, metadata: FileMetadata) {
         if metadata == FileMetadata::default() {
-            self.0.remove(&name.to_string());
+            self.sections.remove(&name.to_string());
         } else {
-            self.0.insert(name.to_string(), metadata);
+            self.sections.insert(name.to_string(), metadata);
         }
     }
 
     /// Removes the section of a file and returns it.
     pub(crate) fn take(&mut self, path: &str) -> FileMetadata {
-        self.0.remove(path).unwrap_or_default()
+        self.sections.remove(path).unwrap_or_default()
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.sections.keys().map(String::as_str)
     }
 }
 
 /// Returns the content type that the extension of a data ID implies.
 pub(crate) fn content_type_for(name: &str) -> &'static str {
     ContentType::from_extension(name).as_str()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Release 0.7.0 reads every section as a [`FileMetadata`], which has not gained a field since.
+    #[test]
+    fn earlier_release_rejects_unmanaged_section() {
+        for patterns in ["", "'*/*/a'", &["'*/*/a'"; 8].join(",")] {
+            let text = format!("[unmanaged]\npatterns = [{patterns}]\n");
+            toml::from_str::<MetadataFile>(&text).unwrap();
+            let error = toml::from_str::<BTreeMap<String, FileMetadata>>(&text).unwrap_err();
+            assert!(error.to_string().contains("unknown field `patterns`"), "{error}");
+        }
+    }
+
+    #[test]
+    fn file_named_unmanaged_keeps_its_metadata() {
+        let mut file: MetadataFile = toml::from_str("[unmanaged]\napp = 'shop'").unwrap();
+        assert_eq!(file.take("unmanaged").app.as_deref(), Some("shop"));
+    }
 }

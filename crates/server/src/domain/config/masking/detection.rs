@@ -11,6 +11,7 @@ use super::names::{is_boolean, looks_generated, segments};
 use super::rules::SecretRules;
 use crate::document::error::UnreadableContent;
 use crate::document::flat::{FlatContent, FlatKey, FlatValue};
+use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use crate::platform::cpu_timer::CpuTimer;
 
 /// Maximum CPU time for matching against the rules, whose cost depends on their patterns.
@@ -23,12 +24,24 @@ const LABEL_FIELDS: [&str; 5] = ["name", "key", "header", "valueHint", "value_hi
 const VALUE_FIELDS: [&str; 7] =
     ["value", "values", "default", "defaultValue", "default_value", "choices", "placeholder"];
 
+/// The documents that can have headers. The data ID identifies them, so a copy in another group is
+/// masked too.
+const MCP_DOCUMENTS: [RegistryDocument; 3] =
+    [RegistryDocument::McpServer, RegistryDocument::McpTools, RegistryDocument::McpResources];
+
 /// The structure that content is known to have.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KnownStructure {
     None,
     /// An MCP server or its tools, in which every HTTP header counts as a credential.
     Mcp,
+}
+
+impl KnownStructure {
+    pub(super) fn of(data_id: &str) -> Self {
+        let is_mcp = MCP_DOCUMENTS.iter().any(|it| data_id.ends_with(it.suffix()));
+        if is_mcp { Self::Mcp } else { Self::None }
+    }
 }
 
 /// The part of a line that a view hides.

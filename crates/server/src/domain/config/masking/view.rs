@@ -17,15 +17,9 @@ use crate::document::findings::PitfallCounts;
 use crate::document::flat::{FlatContent, FlatValue};
 use crate::document::format::DocumentFormat;
 use crate::document::readers;
-use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
 
 /// The text that stands for a secret.
 pub const PLACEHOLDER: &str = "<quorate:masked>";
-
-/// The documents that can have headers. The data ID identifies them, so a copy in another group is
-/// masked too.
-const MCP_DOCUMENTS: [RegistryDocument; 3] =
-    [RegistryDocument::McpServer, RegistryDocument::McpTools, RegistryDocument::McpResources];
 
 /// The reason a view hides all of the content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,8 +135,7 @@ impl MaskedView {
         kind: ContentType,
         content: &[u8],
     ) -> Self {
-        let is_mcp = MCP_DOCUMENTS.iter().any(|it| data_id.ends_with(it.suffix()));
-        let structure = if is_mcp { KnownStructure::Mcp } else { KnownStructure::None };
+        let structure = KnownStructure::of(data_id);
         match Self::parse(rules, structure, DocumentFormat::of(data_id, kind), content) {
             Ok(view) => view,
             Err(UnreadableContent::Malformed) => Self::hide(HiddenReason::Unparsable, content),

@@ -4,12 +4,15 @@
 mod apply;
 mod apply_plan;
 pub(in crate::cli) mod args;
+mod base;
 mod content;
 mod directory;
 mod export;
+mod file_names;
 mod import_formats;
 pub(super) mod input;
 mod registry;
+mod unmanaged;
 
 use anyhow::Result;
 
@@ -26,10 +29,10 @@ impl ApiCommand for ApplyArgs {
     type Output = CommandOutput;
 
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
-        let Self { path, prune, rollout, common } = self;
+        let Self { path, prune, base, rollout, common } = self;
         let names = DefaultNames { prefix: String::new(), group: ctx.group_flag.clone() };
         let mode = ApplyMode::Apply { prune };
-        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+        ConfigUpload { path, base, names, mode, rollout, flags: common }.perform(ctx).await
     }
 
     fn note(&self) -> Option<&NoteFlag> {
@@ -44,6 +47,6 @@ impl ImportArgs {
             DefaultNames { prefix: prefix.unwrap_or_default(), group: ctx.group_flag.clone() };
         let mode = ApplyMode::Import { format, overwrite, skip_invalid };
         let rollout = RolloutFlags::from(&approval);
-        ConfigUpload { path, names, mode, rollout, flags: common }.perform(ctx).await
+        ConfigUpload { path, base: None, names, mode, rollout, flags: common }.perform(ctx).await
     }
 }

@@ -3,23 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
 use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
+use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::kind::{BulkOperation, ConfigKind};
 use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
+use quorate::domain::safe_changes::rollout::record::PlannedOperation;
 
 use super::apply_plan::ApplyPlan;
 use super::args::TransferFlags;
+use super::base::{AbortStage, BaseCheck, BaseTree};
 use super::content::content_for;
-use super::directory::{Folder, can_be_file};
+use super::directory::Folder;
+use super::file_names::can_be_file;
 use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::input::{InputConfig, Layout, TransferInput};
 use super::registry::{self, listed_documents};
+use super::unmanaged::TreeLevel;
 use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
@@ -39,6 +44,8 @@ use crate::terminal::output::{pluralize, print_error};
 pub(super) struct ConfigUpload {
     /// A directory or a file.
     pub(super) path: PathBuf,
+    /// The directory or file that was last applied.
+    pub(super) base: Option<PathBuf>,
     pub(super) names: DefaultNames,
     pub(super) mode: ApplyMode,
     pub(super) rollout: RolloutFlags,
@@ -59,6 +66,7 @@ pub(super) enum ApplyMode {
 struct PlannedUpload<'a> {
     upload: &'a ConfigUpload,
     input: &'a TransferInput,
+    base: Option<BaseCheck<'a>>,
     plan: ApplyPlan,
 }
 
@@ -80,7 +88,10 @@ impl ChangePlan for PlannedUpload<'_> {
     }
 
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
-        self.plan = self.upload.plan(ctx, self.input).await?;
+        if let Some(base) = &mut self.base {
+            base.aborts = AbortStage::Done;
+        }
+        self.plan = self.upload.plan(ctx, self.input, self.base.as_ref()).await?;
         Ok(())
     }
 }
@@ -94,12 +105,17 @@ impl ConfigUpload {
         }
         input.validate(ctx).await?;
         self.check_invalid(&input)?;
+        let base = self.base.as_deref().map(|path| self.folder(path, ctx.namespace.as_deref()));
+        let base = base.map(|folder| BaseTree::read(&folder, &input)).transpose()?;
         for (name, config) in input.configs.iter().filter(|(name, _)| is_rules_key(name.parts())) {
             ctx.add_secrets(&name.namespace, &NamespaceSecrets::parse(config.content.as_bytes()))
                 .await?;
         }
         let open = self.open_rollouts(ctx, &input).await?;
-        let mut plan = self.plan(ctx, &input).await?;
+        let aborts =
+            if self.rollout.abort_rollouts { AbortStage::Ahead } else { AbortStage::NotRequested };
+        let base = base.as_ref().map(|base| BaseCheck { base, open: &open, aborts });
+        let mut plan = self.plan(ctx, &input, base.as_ref()).await?;
         let count = plan.changes.len();
         let is_atomic = matches!(self.mode, ApplyMode::Apply { .. });
         ensure!(
@@ -114,11 +130,11 @@ impl ConfigUpload {
         let submission = Submission {
             flags: self.rollout.clone(),
             is_dry_run: self.flags.dry_run,
-            open,
+            open: open.clone(),
             undo: UndoOutput::Result,
             ..Submission::default()
         };
-        let mut planned = PlannedUpload { upload: &self, input: &input, plan };
+        let mut planned = PlannedUpload { upload: &self, input: &input, base, plan };
         let submitted = submit(ctx, &mut planned, submission).await;
         plan = planned.plan;
         let mut written = None;
@@ -162,9 +178,16 @@ impl ConfigUpload {
             ApplyMode::Import { overwrite: false, .. } => return Ok(OpenRollouts::default()),
         };
         let open = OpenRollouts::load(ctx).await?;
-        Ok(open.within(|name, _| {
-            input.configs.contains_key(name) || prune && self.is_prunable(input, name)
+        Ok(open.within(|name, operation| {
+            let is_determined = operation != PlannedOperation::Update || !self.only_creates(name);
+            input.configs.contains_key(name) && is_determined
+                || prune && self.is_prunable(input, name)
         }))
+    }
+
+    /// Returns whether a file only creates its configuration, whose content then belongs to Dubbo.
+    fn only_creates(&self, name: &ResourceName) -> bool {
+        matches!(self.mode, ApplyMode::Apply { .. }) && is_published_by_dubbo(name.parts())
     }
 
     /// Returns whether `--prune` would delete a configuration with this name if it had no file.
@@ -172,6 +195,8 @@ impl ConfigUpload {
         input.namespaces.contains(&name.namespace)
             && (input.layout == Layout::Tree || name.group == self.names.group())
             && can_be_file(name)
+            && !input.unmanaged.contains(name)
+            && !is_published_by_dubbo(name.parts())
             && ConfigKind::by_name(name.parts()).exclusion(BulkOperation::Prune).is_none()
     }
 
@@ -185,16 +210,20 @@ impl ConfigUpload {
         if !self.open_rollouts(ctx, input).await?.ids().is_empty() {
             return Ok(None);
         }
-        let plan = self.plan(ctx, input).await?;
+        let plan = self.plan(ctx, input, None).await?;
         Ok(plan.changes.is_empty().then(|| plan.report(ctx, None)))
+    }
+
+    fn folder<'a>(&'a self, path: &'a Path, namespace: Option<&'a str>) -> Folder<'a> {
+        let encoding = self.flags.encoding.as_deref();
+        Folder { path, encoding, namespace, group: self.names.group.as_deref() }
     }
 
     fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
         let Self { path, names, .. } = self;
-        let encoding = self.flags.encoding.as_deref();
         let label = path.display();
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {label}"))?;
-        let folder = Folder { path, encoding, namespace, group: names.group.as_deref() };
+        let folder = self.folder(path, namespace);
         match self.mode {
             ApplyMode::Apply { .. } if metadata.is_dir() => folder.read(),
             ApplyMode::Apply { .. } if has_extension(path, "zip") => {
@@ -209,7 +238,13 @@ impl ConfigUpload {
                 folder.read()
             }
             ApplyMode::Import { format, .. } => {
-                ExportFile { path, format, encoding, namespace, names }.read()
+                let unmanaged = folder.enclosing(TreeLevel::File)?;
+                if let Some(name) = unmanaged.own_file() {
+                    let input = TransferInput::exported(&name.namespace);
+                    return Ok(TransferInput { unmanaged_files: vec![name], ..input });
+                }
+                let file = ExportFile { path, format, encoding: folder.encoding, namespace, names };
+                Ok(file.read()?.without(&unmanaged))
             }
         }
     }
@@ -258,8 +293,17 @@ impl ConfigUpload {
         )
     }
 
-    async fn plan(&self, ctx: &CommandContext, input: &TransferInput) -> Result<ApplyPlan> {
+    async fn plan(
+        &self,
+        ctx: &CommandContext,
+        input: &TransferInput,
+        base: Option<&BaseCheck<'_>>,
+    ) -> Result<ApplyPlan> {
         let mut plan = ApplyPlan::default();
+        for name in &input.unmanaged_files {
+            let line = format!("! skipped {name}: about.toml lists it as unmanaged");
+            plan.record("unmanaged", name, &line);
+        }
         for path in &input.ignored {
             plan.record("ignored", path, &format!("! ignored {path}"));
         }
@@ -293,7 +337,7 @@ impl ConfigUpload {
             if !rows.remove(name).is_some_and(|row| {
                 row.is_readable() && row_matches(&row, &content, &config.metadata)
             }) {
-                self.plan_publish(ctx, &mut plan, &input.layout, name, config).await?;
+                self.plan_publish(ctx, &mut plan, &input.layout, name, config, base).await?;
             }
         }
         // Publish policies last, so that they do not block the later batches of an import. Publish
@@ -306,8 +350,12 @@ impl ConfigUpload {
         });
         if prune {
             rows.retain(|name, _| input.layout == Layout::Tree || name.group == self.names.group());
-            plan.prune(ctx, input, rows).await?;
+            plan.prune(ctx, input, rows, base).await?;
         }
+        if let Some(base) = base {
+            base.reject(ctx, &plan.conflicts).await?;
+        }
+        plan.count_left_to_dubbo();
         let removals = plan.changes.iter().filter(|change| change.as_publish().is_none());
         let removed: BTreeSet<_> = removals.map(ConfigChange::name).collect();
         plan.omissions.extend(plan.unlisted.intersection(&existing).map(registry::dropped_version));
@@ -315,7 +363,7 @@ impl ConfigUpload {
             plan.omissions.extend(registry::predict(&plan.changes, &existing));
         }
         let is_managed = |name: &ResourceName| {
-            input.configs.contains_key(name)
+            input.configs.contains_key(name) && !self.only_creates(name)
                 || removed.contains(name)
                 || prune && self.is_prunable(input, name)
         };
@@ -331,10 +379,18 @@ impl ConfigUpload {
         layout: &Layout,
         name: &ResourceName,
         config: &InputConfig,
+        base: Option<&BaseCheck<'_>>,
     ) -> Result<()> {
         let live = ctx.fetch_latest(name).await?;
         let content = content_for(layout, name, config, live.content());
         if is_up_to_date(&content, &config.metadata, &live) {
+            return Ok(());
+        }
+        if live.content().is_some() && self.only_creates(name) {
+            plan.leave_to_dubbo(name);
+            return Ok(());
+        }
+        if !plan.check_base(base, name, &live) {
             return Ok(());
         }
         let change = publish(name, &content, &config.metadata, &live);

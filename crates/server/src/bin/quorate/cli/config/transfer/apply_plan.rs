@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use quorate::api::native_types::config::ConfigSummary;
+use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::kind::BulkOperation;
 use quorate::domain::config::omissions::{Omission, OmissionReason};
 use serde::Serialize;
 
-use super::directory::can_be_file;
+use super::base::{BaseCheck, Conflict};
+use super::file_names::can_be_file;
 use super::input::TransferInput;
 use crate::cli::config::diff::masked_diff::LocalSide;
 use crate::cli::config::omissions;
@@ -34,7 +36,12 @@ pub(super) struct ApplyPlan {
     pub(super) omissions: Vec<Omission>,
     /// The documents of the versions that the input removes from their version indexes.
     pub(super) unlisted: BTreeSet<ResourceName>,
+    /// The configurations that `--base` forbids to write. A plan that has any is not used.
+    pub(super) conflicts: Vec<Conflict>,
 }
+
+/// The outcome of a configuration that is neither overwritten nor deleted, because Dubbo publishes it.
+const DUBBO_OUTCOME: &str = "dubbo";
 
 /// The `--json` output.
 #[derive(Serialize)]
@@ -53,6 +60,30 @@ impl ApplyPlan {
     pub(super) fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
         self.text.extend([escape_control_chars(line).as_str(), "\n"]);
         self.outcomes.entry(outcome).or_default().push(entry.to_string());
+    }
+
+    /// Records a difference in a configuration that Dubbo publishes. The text only counts them.
+    pub(super) fn leave_to_dubbo(&mut self, name: &ResourceName) {
+        self.outcomes.entry(DUBBO_OUTCOME).or_default().push(name.to_string());
+    }
+
+    pub(super) fn count_left_to_dubbo(&mut self) {
+        let count = self.outcomes.get(DUBBO_OUTCOME).map_or(0, Vec::len);
+        self.text.push_str(&omissions::dubbo_line(count));
+    }
+
+    /// Returns whether `--base` allows a write over `live`, and otherwise records the conflict.
+    pub(super) fn check_base(
+        &mut self,
+        base: Option<&BaseCheck<'_>>,
+        name: &ResourceName,
+        live: &CurrentConfig,
+    ) -> bool {
+        let is_conflict = base.is_some_and(|base| base.is_conflict(name, live));
+        if is_conflict {
+            self.conflicts.push(Conflict { name: name.clone(), exists: live.content().is_some() });
+        }
+        !is_conflict
     }
 
     /// Records a change with its diff and the number of listening clients.
@@ -92,10 +123,18 @@ impl ApplyPlan {
         ctx: &CommandContext,
         input: &TransferInput,
         unmatched: BTreeMap<ResourceName, ConfigSummary>,
+        base: Option<&BaseCheck<'_>>,
     ) -> Result<()> {
         let ignored: BTreeSet<_> =
             input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
         for (name, row) in unmatched {
+            if input.unmanaged.contains(&name) {
+                continue;
+            }
+            if is_published_by_dubbo(name.parts()) {
+                self.leave_to_dubbo(&name);
+                continue;
+            }
             let exclusion = if !row.is_readable() {
                 Some("you may see it only masked")
             } else if !can_be_file(&name) {
@@ -116,7 +155,10 @@ impl ApplyPlan {
                 self.record("kept", &name, &line);
                 continue;
             }
-            let live = ctx.fetch_current(&name).await?;
+            let live = ctx.fetch_latest(&name).await?;
+            if !self.check_base(base, &name, &live) {
+                continue;
+            }
             self.record_diff(ctx, &name, &live, None).await?;
             self.changes.push(ConfigChange::remove(&name, row.md5));
         }

@@ -29,7 +29,9 @@ pub(in crate::cli) struct TransferFlags {
     after_help = "The directory contains files at NAMESPACE/GROUP/DATA-ID, as `quorate config export` \
         writes them. A flat directory or a single file is applied to --namespace and --group, with \
         file names as data IDs. An optional about.toml in the directory sets the type, description, \
-        tags and app of each file."
+        tags and app of each file, and lists the configurations to leave alone as patterns in its \
+        [unmanaged] section. The mappings and metadata that Dubbo publishes are never overwritten or \
+        deleted."
 )]
 pub(in crate::cli) struct ApplyArgs {
     /// Directory or file to apply
@@ -39,6 +41,10 @@ pub(in crate::cli) struct ApplyArgs {
     /// directory, in --group
     #[arg(long)]
     pub(super) prune: bool,
+    /// Directory that was last applied; fail instead of overwriting what has changed on the server
+    /// since then
+    #[arg(long, value_name = "DIR")]
+    pub(super) base: Option<PathBuf>,
     #[command(flatten)]
     pub(super) rollout: RolloutFlags,
     #[command(flatten)]

@@ -7,6 +7,8 @@ use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde_json::Value;
 
 use super::input::{InputConfig, Layout};
+use crate::client::change_request::is_up_to_date;
+use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::print_error;
 use crate::terminal::text_file;
@@ -19,17 +21,42 @@ pub(super) fn content_for(
     config: &InputConfig,
     stored: Option<&str>,
 ) -> String {
+    adapt(layout, name, config, stored, |until| {
+        print_error(&format!(
+            "note: {name} keeps its freeze until {until}; to end it, run `quorate namespace unfreeze`"
+        ));
+    })
+}
+
+/// Returns whether applying a file would change nothing.
+pub(super) fn matches_stored(
+    layout: &Layout,
+    name: &ResourceName,
+    config: &InputConfig,
+    live: &CurrentConfig,
+) -> bool {
+    is_up_to_date(&adapt(layout, name, config, live.content(), |_| {}), &config.metadata, live)
+}
+
+/// Implements [`content_for`]. `on_freeze` receives the end of each freeze that only the server has.
+fn adapt(
+    layout: &Layout,
+    name: &ResourceName,
+    config: &InputConfig,
+    stored: Option<&str>,
+    on_freeze: impl Fn(&Value),
+) -> String {
     if *layout == Layout::Export {
         return config.content.clone();
     }
     let policy = stored.filter(|_| name.group == POLICY_GROUP && name.name == POLICY_DATA_ID);
-    let merged = policy.and_then(|stored| keep_freezes(name, &config.content, stored));
+    let merged = policy.and_then(|stored| keep_freezes(&config.content, stored, on_freeze));
     merged.unwrap_or_else(|| text_file::match_line_endings(&config.content, stored))
 }
 
 /// Returns a policy with the dated freezes that only the server has, or `None` to use the file as it
 /// is. `namespace freeze` also reformats the policy and drops expired freezes, which is no difference.
-fn keep_freezes(name: &ResourceName, file: &str, stored: &str) -> Option<String> {
+fn keep_freezes(file: &str, stored: &str, on_freeze: impl Fn(&Value)) -> Option<String> {
     let split = |text: &str| {
         let mut policy = parse_json(text.as_bytes()).ok()?;
         let freezes = policy.as_object_mut()?.remove("freezes");
@@ -43,9 +70,7 @@ fn keep_freezes(name: &ResourceName, file: &str, stored: &str) -> Option<String>
     let listed: Vec<_> = freezes.iter().map(window).collect();
     for freeze in old.iter().filter(|it| !listed.contains(&window(it))) {
         let Some(until) = freeze.get("until") else { continue };
-        print_error(&format!(
-            "note: {name} keeps its freeze until {until}; to end it, run `quorate namespace unfreeze`"
-        ));
+        on_freeze(until);
         freezes.push(freeze.clone());
     }
     if policy == old_policy

@@ -12,7 +12,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
+use super::file_names::{is_git_file, is_hidden, is_project_file};
 use super::input::{InputConfig, Layout, TransferInput, too_large};
+use super::unmanaged::{TreeLevel, UnmanagedConfigs};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::text_file;
@@ -28,6 +30,11 @@ const MAX_UNPACKED_BYTES: usize = 512 << 20;
 const TREE_DEPTH: usize = 3;
 
 const EXPECTED_LAYOUT: &str = "expected the layout NAMESPACE/GROUP/DATA-ID";
+
+/// The error for a directory that has no configurations, or none in the selected namespace.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NoConfigFiles(String);
 
 /// A directory, an archive or a single configuration file, and the options for reading it.
 pub(super) struct Folder<'a> {
@@ -160,19 +167,30 @@ impl Folder<'_> {
         let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
         if self.may_be_export(&listing) {
+            let unmanaged = self.enclosing(TreeLevel::Namespace)?;
+            let namespace = self.namespace.unwrap_or(DEFAULT_NAMESPACE);
             let all = listing.entries.iter().chain(&listing.metadata).chain(&listing.hidden);
             let files = all.map(|entry| {
-                let content = if entry.path.is_dir() { Vec::new() } else { entry.bytes()? };
+                // An unmanaged file need not be text: Git filters can encrypt it.
+                let is_unmanaged = matches!(&*entry.parts, [group, data_id]
+                    if unmanaged.contains(&ResourceName::new(namespace, group, data_id)));
+                let content =
+                    if entry.path.is_dir() || is_unmanaged { Vec::new() } else { entry.bytes()? };
                 Ok(ArchiveEntry { name: entry.source(), content, tags: None })
             });
             let export = archive::read_files(files.collect::<Result<_>>()?).with_context(|| {
                 format!("cannot read {} as a Nacos export", self.path.display())
             })?;
             if !export.items.is_empty() {
-                return Ok(self.read_export(export));
+                return Ok(self.read_export(export).without(&unmanaged));
             }
         }
-        self.read_listing(&listing)
+        let enclosing = listing.is_flat().then(|| self.enclosing(TreeLevel::Group)).transpose()?;
+        self.read_listing(&listing, enclosing.unwrap_or_default())
+    }
+
+    pub(super) fn enclosing(&self, level: TreeLevel) -> Result<UnmanagedConfigs> {
+        UnmanagedConfigs::enclosing(self.path, level, self.encoding)
     }
 
     /// Returns whether something shows that the subdirectories are groups. Otherwise `a/b.yaml` may
@@ -219,13 +237,14 @@ impl Folder<'_> {
         let top = tops.first().filter(|_| tops.len() == 1 && listing.metadata.is_empty());
         match top {
             Some(top) if listing.depth() > TREE_DEPTH => {
-                self.read_listing(&FolderListing::unpacked(&files, &format!("{top}/")))
+                let listing = FolderListing::unpacked(&files, &format!("{top}/"));
+                self.read_listing(&listing, UnmanagedConfigs::default())
             }
             Some(top) if !listing.is_flat() && self.namespace != Some(top.as_str()) => bail!(
                 "{top}/ is either a namespace or a directory of GROUP/DATA-ID files: pass \
                  --namespace {top}, or compress only the contents of the directory"
             ),
-            Some(_) | None => self.read_listing(&listing),
+            Some(_) | None => self.read_listing(&listing, UnmanagedConfigs::default()),
         }
     }
 
@@ -275,18 +294,24 @@ impl Folder<'_> {
         input
     }
 
-    fn read_listing(&self, listing: &FolderListing<'_>) -> Result<TransferInput> {
+    fn read_listing(
+        &self,
+        listing: &FolderListing<'_>,
+        enclosing: UnmanagedConfigs,
+    ) -> Result<TransferInput> {
         let mut metadata: MetadataFile = match &*listing.metadata {
             [] => MetadataFile::default(),
             [file] => toml::from_str(&file.text(self.encoding)?)
                 .with_context(|| format!("invalid {}", file.path.display()))?,
             [a, b, ..] => bail!("found both {} and {}; merge them", a.source(), b.source()),
         };
-        let mut input = if listing.is_flat() {
-            self.read_flat(listing, &mut metadata)
+        let mut input =
+            TransferInput { unmanaged: enclosing.and(&metadata), ..TransferInput::default() };
+        if listing.is_flat() {
+            self.read_flat(&mut input, listing, &mut metadata);
         } else {
-            self.read_tree(listing, &mut metadata)?
-        };
+            self.read_tree(&mut input, listing, &mut metadata)?;
+        }
         input
             .ignored
             .extend(listing.hidden.iter().map(FolderEntry::source).filter(|it| !is_git_file(it)));
@@ -294,7 +319,11 @@ impl Folder<'_> {
             let is_other_namespace = self.namespace.zip(key.split_once('/')).is_some_and(
                 |(selected, (namespace, _))| input.layout == Layout::Tree && namespace != selected,
             );
-            if !is_other_namespace {
+            let name = match input.layout {
+                Layout::Tree => ResourceName::parse(key, DEFAULT_NAMESPACE).ok(),
+                Layout::Flat | Layout::File | Layout::Export => Some(self.default_name(key)),
+            };
+            if !is_other_namespace && !name.is_some_and(|it| input.unmanaged.contains(&it)) {
                 input.invalid.push(format!("{METADATA_FILE}: the section {key:?} matches no file"));
             }
         }
@@ -304,7 +333,7 @@ impl Folder<'_> {
     /// Reads a single file as the configuration whose data ID is the file name.
     ///
     /// # Errors
-    /// Fails if the file name is not UTF-8.
+    /// Fails if the file name is not UTF-8, or the `about.toml` of its tree is invalid.
     pub(super) fn read_file(&self) -> Result<TransferInput> {
         let entry = FolderEntry {
             parts: vec![file_name(self.path)?],
@@ -312,7 +341,9 @@ impl Folder<'_> {
             unpacked: None,
         };
         let name = self.default_name(&entry.source());
-        let mut input = TransferInput { layout: Layout::File, ..TransferInput::default() };
+        let unmanaged = self.enclosing(TreeLevel::File)?;
+        let mut input =
+            TransferInput { layout: Layout::File, unmanaged, ..TransferInput::default() };
         self.add(&mut input, name, &entry, FileMetadata::default());
         Ok(input)
     }
@@ -325,25 +356,30 @@ impl Folder<'_> {
         )
     }
 
-    fn read_flat(&self, listing: &FolderListing<'_>, metadata: &mut MetadataFile) -> TransferInput {
-        let mut input = TransferInput { layout: Layout::Flat, ..TransferInput::default() };
+    fn read_flat(
+        &self,
+        input: &mut TransferInput,
+        listing: &FolderListing<'_>,
+        metadata: &mut MetadataFile,
+    ) {
+        input.layout = Layout::Flat;
         for entry in &listing.entries {
             match &*entry.parts {
                 [data_id] if !is_project_file(data_id) => {
                     let name = self.default_name(data_id);
-                    self.add(&mut input, name, entry, metadata.take(data_id));
+                    self.add(input, name, entry, metadata.take(data_id));
                 }
                 _ => input.ignored.push(entry.source()),
             }
         }
-        input
     }
 
     fn read_tree(
         &self,
+        input: &mut TransferInput,
         listing: &FolderListing<'_>,
         metadata: &mut MetadataFile,
-    ) -> Result<TransferInput> {
+    ) -> Result<()> {
         // Do not treat a top-level directory as a namespace if none of its files is as deep as
         // `NAMESPACE/GROUP/DATA-ID`, as with docs/index.md. Otherwise --prune would empty the
         // namespace with that name.
@@ -355,13 +391,12 @@ impl Folder<'_> {
         }
         namespaces.extend(deep.iter().filter_map(|entry| entry.parts.first().cloned()));
 
-        let mut input = TransferInput::default();
         for entry in &listing.entries {
             match &*entry.parts {
                 [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
                 [namespace, group, data_id, ..] => {
                     let name = ResourceName::new(namespace, group, data_id);
-                    self.add(&mut input, name, entry, metadata.take(&entry.source()));
+                    self.add(input, name, entry, metadata.take(&entry.source()));
                 }
                 [top, file]
                     if !is_project_file(file)
@@ -391,20 +426,20 @@ impl Folder<'_> {
         let path = self.path.display();
         match self.namespace {
             _ if !input.invalid.is_empty() => {}
-            _ if namespaces.is_empty() => bail!(
+            _ if namespaces.is_empty() => bail!(NoConfigFiles(format!(
                 "{path} contains no configuration files: {EXPECTED_LAYOUT}, or files directly in \
                  the directory"
-            ),
-            Some(selected) if !namespaces.contains(selected) => bail!(
+            ))),
+            Some(selected) if !namespaces.contains(selected) => bail!(NoConfigFiles(format!(
                 "{path} has the layout NAMESPACE/GROUP/DATA-ID, but no directory for the namespace \
                  {selected}; it has {}",
                 Vec::from_iter(namespaces).join(", ")
-            ),
+            ))),
             Some(_) | None => {}
         }
         namespaces.retain(|namespace| self.namespace.is_none_or(|selected| selected == namespace));
         input.namespaces = namespaces;
-        Ok(input)
+        Ok(())
     }
 
     fn add(
@@ -415,6 +450,9 @@ impl Folder<'_> {
         metadata: FileMetadata,
     ) {
         input.namespaces.insert(name.namespace.clone());
+        if input.unmanaged.contains(&name) {
+            return input.unmanaged_files.push(name);
+        }
         match entry.text(self.encoding) {
             Ok(content) => {
                 input
@@ -429,44 +467,4 @@ impl Folder<'_> {
 fn file_name(path: &Path) -> Result<String> {
     let name = path.file_name().unwrap_or_default().to_str().map(str::to_owned);
     name.with_context(|| format!("the name of {} is not UTF-8; rename the file", path.display()))
-}
-
-/// Returns whether a name is that of a hidden file, an editor's backup or an operating system's file.
-fn is_hidden(name: &str) -> bool {
-    name.starts_with('.') || name.ends_with('~') || archive::is_system_name(name)
-}
-
-/// Returns whether a path belongs to Git. Listing it as ignored would add noise to every run.
-fn is_git_file(path: &str) -> bool {
-    path.split('/').any(|part| part.starts_with(".git"))
-}
-
-/// Returns whether a file name is that of documentation or of a common repository file.
-fn is_project_file(name: &str) -> bool {
-    const STEMS: [&str; 11] = [
-        "AUTHORS",
-        "CHANGELOG",
-        "CODEOWNERS",
-        "CONTRIBUTING",
-        "COPYING",
-        "Dockerfile",
-        "Jenkinsfile",
-        "LICENSE",
-        "Makefile",
-        "NOTICE",
-        "README",
-    ];
-    let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
-    match extension.to_ascii_lowercase().as_str() {
-        "md" | "adoc" | "rst" => true,
-        "" | "txt" => STEMS.contains(&stem) || stem.eq_ignore_ascii_case("readme"),
-        _ => false,
-    }
-}
-
-/// Returns whether a configuration with this name can be stored as a `NAMESPACE/GROUP/DATA-ID`
-/// file.
-pub(super) fn can_be_file(ResourceName { namespace, group, name }: &ResourceName) -> bool {
-    namespace != METADATA_FILE
-        && ![namespace, group, name].iter().any(|part| is_hidden(part) || part.contains('/'))
 }

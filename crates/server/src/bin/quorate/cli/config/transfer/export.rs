@@ -13,12 +13,15 @@ use quorate::codec::form::encoded;
 use quorate::codec::name_filter;
 use quorate::domain::ai::stored_configs::registry_gaps::ServiceEndpoints;
 use quorate::domain::config::kind::{BulkOperation, ConfigKind};
+use quorate::domain::config::masking::{ConfigMasking, ContentVersion};
 use quorate::domain::config::omissions::Omission;
 use quorate::platform::clock;
+use quorate_core::content::ContentType;
 use serde::Serialize;
 
 use super::args::ExportArgs;
-use super::directory::{Folder, can_be_file};
+use super::directory::Folder;
+use super::file_names::can_be_file;
 use super::import_formats::{MAX_FILE_BYTES, has_extension};
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
@@ -26,10 +29,16 @@ use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_fo
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{pluralize, print_error};
 
+/// Maximum number of files that the warning about secrets names.
+const MAX_NAMED_FILES: usize = 10;
+
 /// The `--json` output.
 #[derive(Serialize)]
 struct ExportReport {
     configurations: usize,
+    /// The configurations that the directory's `about.toml` excludes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unmanaged: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     omissions: Vec<Omission>,
 }
@@ -39,16 +48,23 @@ impl ExportArgs {
         let mut omitted =
             ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
         let names = self.select(ctx, &mut omitted).await?;
+        let mut unmanaged = Vec::new();
         let count = if has_extension(&self.path, "zip") {
             write_archive(ctx, &self.path, &names, &mut omitted).await
         } else {
-            write_tree(ctx, &self.path, &names, &mut omitted).await
+            write_tree(ctx, &self.path, &names, &mut omitted, &mut unmanaged).await
         };
         omissions::warn(&omitted);
         let path = self.path.display();
         let count = count.with_context(|| format!("cannot export to {path}"))?;
-        let summary = format!("exported {} to {path}\n", pluralize(count, "configuration"));
-        Ok(ctx.format_result(&ExportReport { configurations: count, omissions: omitted }, summary))
+        let skipped = match unmanaged.len() {
+            0 => String::new(),
+            count => format!(", and skipped {count} that about.toml lists as unmanaged"),
+        };
+        let summary =
+            format!("exported {} to {path}{skipped}\n", pluralize(count, "configuration"));
+        let report = ExportReport { configurations: count, unmanaged, omissions: omitted };
+        Ok(ctx.format_result(&report, summary))
     }
 
     fn selects(&self, ctx: &CommandContext, name: &ResourceName) -> bool {
@@ -124,13 +140,21 @@ async fn write_tree(
     root: &Path,
     names: &[ResourceName],
     omitted: &mut Vec<Omission>,
+    unmanaged: &mut Vec<String>,
 ) -> Result<usize> {
-    let mut metadata_file = MetadataFile::read(root)?;
+    let metadata_path = MetadataFile::path_in(root)?;
+    let original = MetadataFile::read(&metadata_path)?;
+    let mut metadata_file = original.clone();
+    let mut with_secrets = Vec::new();
     // Track the written files by inode, because two names can refer to one file, for example on a
     // case-insensitive file system.
     let mut written = BTreeMap::new();
     let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
     for name in names {
+        if original.unmanaged().iter().any(|pattern| pattern.matches(name.parts())) {
+            unmanaged.push(name.to_string());
+            continue;
+        }
         if !can_be_file(name) {
             print_error(&format!(
                 "skipped {name}: import ignores files with such names; export to a .zip file instead"
@@ -147,13 +171,56 @@ async fn write_tree(
             );
         }
         let id = fs::create_dir_all(&directory)
-            .and_then(|()| fs::write(&path, content))
+            .and_then(|()| fs::write(&path, &content))
             .and_then(|()| file_id(&path));
         written.insert(id.with_context(|| format!("cannot write {}", path.display()))?, name);
+        if has_secret(ctx, name, content, &metadata).await {
+            with_secrets.push(name.to_string());
+        }
         metadata_file.set(name, metadata);
     }
-    metadata_file.write(root)?;
+    warn_about_secrets(&with_secrets, &metadata_path);
+    // Rewriting the file drops its comments.
+    if metadata_file != original {
+        metadata_file.write(&metadata_path)?;
+    }
     Ok(written.len())
+}
+
+/// Returns whether content has a secret, by the namespace's masking rules or else the built-in ones.
+async fn has_secret(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    content: String,
+    metadata: &FileMetadata,
+) -> bool {
+    // Rules name secret keys, but have no values.
+    if ConfigKind::by_name(name.parts()) == ConfigKind::Rules {
+        return false;
+    }
+    // The result is only a warning, so a failure to read the rules does not fail the export.
+    let masking = ctx.masking(name).await.ok().flatten().unwrap_or_else(ConfigMasking::built_in);
+    let content_type = metadata.content_type.as_deref().unwrap_or(content_type_for(&name.name));
+    let content_type = ContentType::parse_or_text(content_type);
+    masking
+        .finds_literal_secret(&name.name, &ContentVersion { content: content.into(), content_type })
+}
+
+fn warn_about_secrets(names: &[String], metadata_path: &Path) {
+    if names.is_empty() {
+        return;
+    }
+    let mut named: Vec<_> = names.iter().take(MAX_NAMED_FILES).cloned().collect();
+    if names.len() > MAX_NAMED_FILES {
+        named.push(format!("and {} more", names.len() - MAX_NAMED_FILES));
+    }
+    print_error(&format!(
+        "warning: wrote secrets to {}: {}. To keep them out of Git, move the secrets to one \
+         configuration, list it in the [unmanaged] section of {}, and delete its file",
+        pluralize(names.len(), "file"),
+        named.join(", "),
+        metadata_path.display()
+    ));
 }
 
 async fn write_archive(

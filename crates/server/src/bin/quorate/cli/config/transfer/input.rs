@@ -11,6 +11,7 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 
 use super::registry::listed_documents;
+use super::unmanaged::UnmanagedConfigs;
 use crate::cli::config::name_clashes;
 use crate::cli::context::CommandContext;
 use crate::client::config_metadata::FileMetadata;
@@ -40,13 +41,18 @@ pub(in crate::cli) enum Layout {
     Export,
 }
 
-/// Everything in an input. Each file or key ends up in `configs`, `ignored`, `empty` or `invalid`.
+/// Everything in an input. Each file or key ends up in `configs`, `unmanaged_files`, `ignored`, `empty`
+/// or `invalid`.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct TransferInput {
     pub(in crate::cli) layout: Layout,
     pub(in crate::cli) configs: BTreeMap<ResourceName, InputConfig>,
     /// The namespaces that the input covers, including those with an empty directory.
     pub(in crate::cli) namespaces: BTreeSet<String>,
+    /// The configurations that the input must neither write nor delete.
+    pub(in crate::cli) unmanaged: UnmanagedConfigs,
+    /// The unmanaged configurations for which the input has a file or a key nevertheless.
+    pub(in crate::cli) unmanaged_files: Vec<ResourceName>,
     /// Relative paths of files that are not configurations.
     pub(in crate::cli) ignored: Vec<String>,
     /// The names of the export's keys that have no value. Other systems allow that, but a
@@ -67,6 +73,13 @@ impl TransferInput {
             namespaces: [namespace.to_owned()].into(),
             ..Self::default()
         }
+    }
+
+    /// Moves the configurations that an enclosing tree does not manage to `unmanaged_files`.
+    pub(super) fn without(mut self, unmanaged: &UnmanagedConfigs) -> Self {
+        let matches = self.configs.extract_if(.., |name, _| unmanaged.contains(name));
+        self.unmanaged_files.extend(matches.map(|(name, _)| name));
+        self
     }
 
     /// Moves the configurations that cannot be published to `empty` or `invalid`, and drops the

@@ -1,0 +1,155 @@
+//! `apply --base`: finds the configurations that have changed on the server since the last apply.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use quorate::api::native_types::config::{HistoryOperation, HistoryRow};
+use quorate::codec::date::iso8601;
+use quorate::domain::config::dubbo::is_published_by_dubbo;
+
+use super::content::matches_stored;
+use super::directory::{Folder, NoConfigFiles};
+use super::input::{Layout, TransferInput};
+use crate::cli::config::history;
+use crate::cli::context::CommandContext;
+use crate::cli::safe_changes::open_rollouts::OpenRollouts;
+use crate::client::current_config::CurrentConfig;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::output::{escape_control_chars, pluralize};
+
+/// The files that were last applied.
+pub(super) struct BaseTree {
+    path: PathBuf,
+    input: TransferInput,
+}
+
+impl BaseTree {
+    /// Reads the base with the options of the new input. One without configurations is valid, because
+    /// nothing was applied before the first run.
+    ///
+    /// # Errors
+    /// The base is missing or invalid.
+    pub(super) fn read(folder: &Folder<'_>, new: &TransferInput) -> Result<Self> {
+        let path = folder.path;
+        let label = path.display();
+        let metadata = path.metadata().with_context(|| {
+            format!("cannot read --base {label} (for the first run, pass an empty directory)")
+        })?;
+        ensure!(
+            metadata.is_dir() || new.layout == Layout::File,
+            "--base {label} is a file, but --folder is a directory"
+        );
+        let mut input = match if metadata.is_dir() { folder.read() } else { folder.read_file() } {
+            Err(error) if error.is::<NoConfigFiles>() => TransferInput::default(),
+            input => input.with_context(|| format!("cannot read --base {label}"))?,
+        };
+        ensure!(
+            input.invalid.is_empty(),
+            "found {} in --base {label}:\n  {}\nNothing was changed.",
+            pluralize(input.invalid.len(), "problem"),
+            input.invalid.join("\n  ")
+        );
+        // The earlier copy of a single file can have any name.
+        if input.layout == Layout::File {
+            input.configs = new.configs.keys().cloned().zip(input.configs.into_values()).collect();
+        }
+        Ok(Self { path: path.to_owned(), input })
+    }
+
+    fn matches(&self, name: &ResourceName, live: &CurrentConfig) -> bool {
+        match self.input.configs.get(name) {
+            Some(config) => matches_stored(&self.input.layout, name, config, live),
+            None => live.content().is_none(),
+        }
+    }
+}
+
+/// Compares each configuration that a plan would write with the base.
+pub(super) struct BaseCheck<'a> {
+    pub(super) base: &'a BaseTree,
+    pub(super) open: &'a OpenRollouts,
+    pub(super) aborts: AbortStage,
+}
+
+/// The progress of `--abort-rollouts`. A rollout creates its new configurations when it starts, and an
+/// abort deletes them. Neither is a change that somebody else has made.
+#[derive(Clone, Copy)]
+pub(super) enum AbortStage {
+    NotRequested,
+    Ahead,
+    Done,
+}
+
+impl BaseCheck<'_> {
+    /// Returns whether writing over `live` would lose a change that was made on the server.
+    pub(super) fn is_conflict(&self, name: &ResourceName, live: &CurrentConfig) -> bool {
+        let is_absent = live.content().is_none();
+        let is_from_rollout = self.open.creator_of(name).is_some()
+            && match self.aborts {
+                AbortStage::NotRequested => false,
+                AbortStage::Ahead => !self.base.input.configs.contains_key(name),
+                AbortStage::Done => is_absent,
+            };
+        // Dubbo deletes the metadata of its old revisions.
+        let is_from_dubbo = is_absent && is_published_by_dubbo(name.parts());
+        !is_from_rollout && !is_from_dubbo && !self.base.matches(name, live)
+    }
+
+    /// Fails with a list of the conflicts, if there are any. The list has no content.
+    pub(super) async fn reject(&self, ctx: &CommandContext, conflicts: &[Conflict]) -> Result<()> {
+        if conflicts.is_empty() {
+            return Ok(());
+        }
+        let mut lines = Vec::new();
+        for conflict in conflicts {
+            lines.push(escape_control_chars(&self.describe(ctx, conflict).await));
+        }
+        let outcome = match self.aborts {
+            AbortStage::NotRequested | AbortStage::Ahead => "Nothing was changed",
+            AbortStage::Done => "No file was applied",
+        };
+        bail!(
+            "the server's version of {} matches neither the files nor --base {}:\n  {}\n{outcome}. \
+             To keep the server's version, commit it: `quorate config export` writes it, and a \
+             deleted configuration needs its file deleted. To overwrite it, omit --base",
+            pluralize(conflicts.len(), "configuration"),
+            self.base.path.display(),
+            lines.join("\n  ")
+        )
+    }
+
+    async fn describe(&self, ctx: &CommandContext, Conflict { name, exists }: &Conflict) -> String {
+        if let (Some(id), AbortStage::NotRequested) = (self.open.creator_of(name), self.aborts) {
+            return format!(
+                "{name}: created by rollout {id}; wait for it to end, or pass --abort-rollouts"
+            );
+        }
+        // The history only adds detail, so a failure to read it must not hide the conflict.
+        let entries = history::all_entries(ctx, name).await.unwrap_or_default();
+        match entries.iter().find(|entry| entry.gray_name.is_none()) {
+            Some(entry) => format!("{name}: {}", describe_change(entry)),
+            None if *exists => format!("{name}: differs on the server"),
+            None => format!("{name}: does not exist on the server"),
+        }
+    }
+}
+
+/// A configuration that matches neither tree.
+pub(super) struct Conflict {
+    pub(super) name: ResourceName,
+    /// Whether the server has the configuration.
+    pub(super) exists: bool,
+}
+
+fn describe_change(entry: &HistoryRow) -> String {
+    let verb = match entry.operation {
+        HistoryOperation::Create => "created",
+        HistoryOperation::Update => "changed",
+        HistoryOperation::Remove => "deleted",
+    };
+    let author = [&entry.user, &entry.address].into_iter().flatten().find(|it| !it.is_empty());
+    let author = author.map(|it| format!(" by {it}")).unwrap_or_default();
+    let note = entry.note.iter().find(|it| !it.is_empty());
+    let note = note.map(|it| format!(", with the note {it:?}")).unwrap_or_default();
+    format!("{verb}{author} at {}{note}", iso8601(entry.time))
+}

@@ -1,0 +1,46 @@
+//! Tells the files of configurations from the other files in a repository, by their names.
+
+use quorate::codec::archive;
+
+use crate::client::config_metadata::METADATA_FILE;
+use crate::client::resource_name::ResourceName;
+
+/// Returns whether a name is that of a hidden file, an editor's backup or an operating system's file.
+pub(super) fn is_hidden(name: &str) -> bool {
+    name.starts_with('.') || name.ends_with('~') || archive::is_system_name(name)
+}
+
+/// Returns whether a path belongs to Git. Listing it as ignored would add noise to every run.
+pub(super) fn is_git_file(path: &str) -> bool {
+    path.split('/').any(|part| part.starts_with(".git"))
+}
+
+/// Returns whether a file name is that of documentation or of a common repository file.
+pub(super) fn is_project_file(name: &str) -> bool {
+    const STEMS: [&str; 11] = [
+        "AUTHORS",
+        "CHANGELOG",
+        "CODEOWNERS",
+        "CONTRIBUTING",
+        "COPYING",
+        "Dockerfile",
+        "Jenkinsfile",
+        "LICENSE",
+        "Makefile",
+        "NOTICE",
+        "README",
+    ];
+    let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
+    match extension.to_ascii_lowercase().as_str() {
+        "md" | "adoc" | "rst" => true,
+        "" | "txt" => STEMS.contains(&stem) || stem.eq_ignore_ascii_case("readme"),
+        _ => false,
+    }
+}
+
+/// Returns whether a configuration with this name can be stored as a `NAMESPACE/GROUP/DATA-ID`
+/// file.
+pub(super) fn can_be_file(ResourceName { namespace, group, name }: &ResourceName) -> bool {
+    namespace != METADATA_FILE
+        && ![namespace, group, name].iter().any(|part| is_hidden(part) || part.contains('/'))
+}

@@ -1,0 +1,114 @@
+//! The configurations that a tree does not manage, by the patterns in its `about.toml`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+
+use crate::client::config_metadata::{MetadataFile, UNMANAGED_SECTION};
+use crate::client::name_pattern::NamePattern;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::text_file;
+
+/// The part of a tree that a path would be. Its value is the distance to the root of the tree.
+#[derive(Clone, Copy)]
+pub(super) enum TreeLevel {
+    Namespace = 1,
+    Group = 2,
+    File = 3,
+}
+
+/// The patterns of one `about.toml`.
+#[derive(Debug, Clone)]
+struct DeclaredPatterns {
+    patterns: Vec<NamePattern>,
+    /// The components of the input's path below the root of the tree.
+    position: Vec<String>,
+}
+
+impl DeclaredPatterns {
+    /// `--namespace` and `--group` can give a file another name than its place in the tree does.
+    /// Either name protects it.
+    fn matches(&self, name: &ResourceName) -> bool {
+        let mut in_tree = name.parts();
+        for (part, component) in in_tree.iter_mut().zip(&self.position) {
+            *part = component.as_str();
+        }
+        self.patterns.iter().any(|it| it.matches(name.parts()) || it.matches(in_tree))
+    }
+}
+
+/// The patterns that apply to an input.
+#[derive(Debug, Clone, Default)]
+pub(in crate::cli) struct UnmanagedConfigs(Vec<DeclaredPatterns>);
+
+impl UnmanagedConfigs {
+    /// Reads the patterns of the tree in which `path` would be at `level`, and for a file also those
+    /// of its own directory. No other directory is searched.
+    ///
+    /// # Errors
+    /// An `about.toml` in such a place is unreadable, or has patterns and is invalid.
+    pub(super) fn enclosing(path: &Path, level: TreeLevel, encoding: Option<&str>) -> Result<Self> {
+        let mut found = Self::default();
+        for path in spellings(path) {
+            if let Some(root) = path.ancestors().nth(level as usize) {
+                let below = path.strip_prefix(root).unwrap_or(&path).iter();
+                let position = below.map(|it| it.to_string_lossy().into_owned()).collect();
+                found.push(read_patterns(root, encoding)?, position);
+            }
+            if let (TreeLevel::File, Some(flat)) = (level, path.parent()) {
+                found.push(read_patterns(flat, encoding)?, Vec::new());
+            }
+        }
+        Ok(found)
+    }
+
+    /// Adds the patterns of the input's own `about.toml`.
+    pub(super) fn and(mut self, own: &MetadataFile) -> Self {
+        self.push(own.unmanaged().to_vec(), Vec::new());
+        self
+    }
+
+    fn push(&mut self, patterns: Vec<NamePattern>, position: Vec<String>) {
+        if !patterns.is_empty() {
+            self.0.push(DeclaredPatterns { patterns, position });
+        }
+    }
+
+    pub(super) fn contains(&self, name: &ResourceName) -> bool {
+        self.0.iter().any(|declared| declared.matches(name))
+    }
+
+    /// Returns the name in the tree, if the input is the file of an unmanaged configuration.
+    pub(super) fn own_file(&self) -> Option<ResourceName> {
+        self.0.iter().find_map(|declared| {
+            let [namespace, group, data_id] = &declared.position[..] else { return None };
+            Some(ResourceName::new(namespace, group, data_id)).filter(|it| declared.matches(it))
+        })
+    }
+}
+
+/// Returns the absolute path with and without its symbolic links resolved, because a link can lead
+/// into a tree or out of it.
+fn spellings(path: &Path) -> BTreeSet<PathBuf> {
+    let is_plain = |path: &PathBuf| path.components().all(|it| it != Component::ParentDir);
+    let written = std::path::absolute(path).ok().filter(is_plain);
+    written.into_iter().chain(fs::canonicalize(path).ok()).collect()
+}
+
+fn read_patterns(directory: &Path, encoding: Option<&str>) -> Result<Vec<NamePattern>> {
+    let mut patterns = Vec::new();
+    for path in MetadataFile::find(directory) {
+        let label = path.display();
+        let bytes = fs::read(&path).with_context(|| format!("cannot read {label}"))?;
+        // Other tools have an `about.toml` too. The zero bytes are those of UTF-16.
+        if String::from_utf8_lossy(&bytes).replace('\0', "").contains(UNMANAGED_SECTION) {
+            let text = text_file::decode_one_of_many(&bytes, encoding);
+            let file = text.and_then(|text| Ok(toml::from_str::<MetadataFile>(&text)?));
+            patterns
+                .extend_from_slice(file.with_context(|| format!("invalid {label}"))?.unmanaged());
+        }
+    }
+    Ok(patterns)
+}

@@ -1,0 +1,6 @@
+//! Git as the source: what `quorate apply` leaves alone, and what it refuses to overwrite.
+
+mod base;
+mod dubbo;
+mod fixture;
+mod unmanaged;

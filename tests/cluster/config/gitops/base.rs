@@ -66,6 +66,11 @@ async fn creation_deletion_and_metadata_change_on_server_conflict() {
     assert_contains(&workspace.fails(APPLY).await, DB);
     workspace.ok("apply -f ~/old").await;
     workspace.ok(&format!("{APPLY} --dry-run")).await;
+    // The server now has a description. A base that omits it protects it only from replacement.
+    workspace.delete("old/about.toml");
+    assert_contains(&workspace.fails(APPLY).await, DB);
+    workspace.write("new/about.toml", format!("['{DB}']\napp = 'shop'\ntype = 'yaml'"));
+    assert_contains(&workspace.ok(&format!("{APPLY} --dry-run")).await, &format!("~ {DB}"));
     workspace.delete("new/about.toml");
 
     // The commit deletes a file that has changed, and then keeps one that was deleted.

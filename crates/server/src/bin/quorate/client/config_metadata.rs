@@ -10,8 +10,8 @@ use quorate::codec::archive::ArchiveItem;
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-use super::name_pattern::NamePattern;
 use super::resource_name::ResourceName;
+use super::resource_pattern::ResourceNamePattern;
 use crate::terminal::text_file;
 
 /// The name of the metadata file at the root of a directory.
@@ -128,7 +128,7 @@ fn deserialize_tags<'de, D: Deserializer<'de>>(
 pub(crate) struct MetadataFile {
     /// The sections, keyed by the relative path of the file that each describes.
     sections: BTreeMap<String, FileMetadata>,
-    unmanaged: Vec<NamePattern>,
+    unmanaged: Vec<ResourceNamePattern>,
 }
 
 /// The fields of [`UNMANAGED_SECTION`]. Releases that do not know the section reject its field, so
@@ -181,7 +181,8 @@ impl MetadataFile {
             return Ok(());
         }
         let UnmanagedSection { patterns } = section.try_into()?;
-        self.unmanaged = patterns.iter().map(|it| NamePattern::parse(it)).collect::<Result<_>>()?;
+        self.unmanaged =
+            patterns.iter().map(|it| ResourceNamePattern::parse(it)).collect::<Result<_>>()?;
         Ok(())
     }
 
@@ -222,7 +223,7 @@ impl MetadataFile {
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
         let mut parts = Vec::new();
         if !self.unmanaged.is_empty() {
-            let patterns = self.unmanaged.iter().map(NamePattern::text).collect();
+            let patterns = self.unmanaged.iter().map(ResourceNamePattern::text).collect();
             let section = BTreeMap::from([(UNMANAGED_SECTION, UnmanagedSection { patterns })]);
             parts.push(toml::to_string(&section)?);
         }
@@ -234,7 +235,7 @@ impl MetadataFile {
     }
 
     /// Returns the patterns of the configurations that the directory does not manage.
-    pub(crate) fn unmanaged(&self) -> &[NamePattern] {
+    pub(crate) fn unmanaged(&self) -> &[ResourceNamePattern] {
         &self.unmanaged
     }
 

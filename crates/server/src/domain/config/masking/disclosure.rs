@@ -59,7 +59,9 @@ fn without_references(text: &str) -> String {
         Regex::new(&format!(r"(?:[\w.-]|{REFERENCES})*[:/]{REFERENCES}@")).expect("a valid pattern")
     });
     static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(&format!("(?:(?i:bearer) +)?{REFERENCES}")).expect("a valid pattern")
+        // The closing tag of an XML element would look like another assignment to its name.
+        let pattern = format!(r"(?:(?i:bearer) +)?{REFERENCES}(?:</[\w.:-]+>)?");
+        Regex::new(&pattern).expect("a valid pattern")
     });
     let text = USER_INFO.replace_all(text, "");
     VALUE.replace_all(&text, HARMLESS).into_owned()

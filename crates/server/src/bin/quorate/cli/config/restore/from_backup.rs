@@ -237,12 +237,8 @@ impl LoadedPlan {
             RestoreTarget::Time(time) => request.time = Some(time.0),
         }
         let report = ctx.server.post_json("/quorate/v1/restore/plan", &request).await;
-        let mut report: RestorePlanReport = report.map_err(explain_unsupported)?;
-        // An older server also plans to delete what Dubbo publishes.
-        let kept = report.changes.extract_if(.., |row| {
-            row.change.operation == RestoreOperation::Remove && !scope.deletes(row.name.parts())
-        });
-        report.created_later.extend(kept.map(|row| row.name));
+        let mut report = report.map_err(explain_unsupported)?;
+        limit_deletions(&mut report, scope);
         Ok(Self { report, ..Self::default() })
     }
 
@@ -380,6 +376,14 @@ impl LoadedPlan {
     }
 }
 
+/// Corrects the plan of an older server, which also deletes what Dubbo publishes.
+fn limit_deletions(report: &mut RestorePlanReport, scope: &RestoreScope) {
+    let kept = report.changes.extract_if(.., |row| {
+        row.change.operation == RestoreOperation::Remove && !scope.deletes(row.name.parts())
+    });
+    report.created_later.extend(kept.map(|row| row.name));
+}
+
 fn to_version(current: &CurrentConfig) -> RestoredVersion {
     let metadata = current.metadata();
     RestoredVersion {
@@ -392,5 +396,32 @@ fn to_version(current: &CurrentConfig) -> RestoredVersion {
         effect: metadata.effect.unwrap_or_default(),
         schema: metadata.schema.unwrap_or_default(),
         encrypted_data_key: metadata.encrypted_data_key.unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_of_older_server_loses_only_deletions_of_dubbo() {
+        let row = |data_id, operation| RestoreRow {
+            name: (&ResourceName::new("prod", "mapping", data_id)).into(),
+            change: RestoreChange {
+                operation,
+                expected_revision: 1,
+                history_id: None,
+                bytes: 0,
+                fields: Vec::new(),
+            },
+        };
+        let others = || {
+            vec![row("routes.yaml", RestoreOperation::Remove), row("a.B", RestoreOperation::Create)]
+        };
+        let mut report = RestorePlanReport { changes: others(), ..RestorePlanReport::default() };
+        report.changes.push(row("a.Later", RestoreOperation::Remove));
+        limit_deletions(&mut report, &RestoreScope { namespace: None, group: None, prunes: true });
+        assert_eq!(report.changes, others());
+        assert_eq!(report.created_later, [row("a.Later", RestoreOperation::Remove).name]);
     }
 }

@@ -114,7 +114,7 @@ impl ConfigUpload {
         let open = self.open_rollouts(ctx, &input).await?;
         let aborts =
             if self.rollout.abort_rollouts { AbortStage::Ahead } else { AbortStage::NotRequested };
-        let base = base.as_ref().map(|base| BaseCheck { base, open: &open, aborts });
+        let base = base.as_ref().map(|base| BaseCheck { base, new: &input, open: &open, aborts });
         let mut plan = self.plan(ctx, &input, base.as_ref()).await?;
         let count = plan.changes.len();
         let is_atomic = matches!(self.mode, ApplyMode::Apply { .. });

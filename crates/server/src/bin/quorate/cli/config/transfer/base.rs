@@ -9,7 +9,7 @@ use quorate::domain::config::dubbo::is_published_by_dubbo;
 
 use super::content::matches_stored;
 use super::directory::{Folder, NoConfigFiles};
-use super::input::{Layout, TransferInput};
+use super::input::{InputConfig, Layout, TransferInput};
 use crate::cli::config::history;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
@@ -56,17 +56,39 @@ impl BaseTree {
         Ok(Self { path: path.to_owned(), input })
     }
 
-    fn matches(&self, name: &ResourceName, live: &CurrentConfig) -> bool {
-        match self.input.configs.get(name) {
-            Some(config) => matches_stored(&self.input.layout, name, config, live),
-            None => live.content().is_none(),
-        }
+    /// Returns whether the base accounts for everything in `live` that `new` would replace.
+    fn matches(
+        &self,
+        name: &ResourceName,
+        live: &CurrentConfig,
+        new: Option<&InputConfig>,
+    ) -> bool {
+        let Some(config) = self.input.configs.get(name) else { return live.content().is_none() };
+        matches_stored(&self.input.layout, name, config, live)
+            && new.is_none_or(|new| !replaces_unknown_field(name, live, config, new))
     }
+}
+
+/// Returns whether `new` replaces metadata that only the server has, because the base omits the field.
+fn replaces_unknown_field(
+    name: &ResourceName,
+    live: &CurrentConfig,
+    base: &InputConfig,
+    new: &InputConfig,
+) -> bool {
+    let mut stored = live.explicit_metadata(name);
+    // A publish without a type stores one of these.
+    stored.content_type.take_if(|it| matches!(it.as_str(), "text" | "unset"));
+    let trees = base.metadata.fields().into_iter().zip(new.metadata.fields());
+    trees.zip(stored.fields()).any(|(((_, base), (_, new)), (_, stored))| {
+        base.is_none() && new.zip(stored).is_some_and(|(new, stored)| new != stored)
+    })
 }
 
 /// Compares each configuration that a plan would write with the base.
 pub(super) struct BaseCheck<'a> {
     pub(super) base: &'a BaseTree,
+    pub(super) new: &'a TransferInput,
     pub(super) open: &'a OpenRollouts,
     pub(super) aborts: AbortStage,
 }
@@ -92,7 +114,8 @@ impl BaseCheck<'_> {
             };
         // Dubbo deletes the metadata of its old revisions.
         let is_from_dubbo = is_absent && is_published_by_dubbo(name.parts());
-        !is_from_rollout && !is_from_dubbo && !self.base.matches(name, live)
+        let new = self.new.configs.get(name);
+        !is_from_rollout && !is_from_dubbo && !self.base.matches(name, live, new)
     }
 
     /// Fails with a list of the conflicts, if there are any. The list has no content.

@@ -7,8 +7,8 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context as _, Result};
 
 use crate::client::config_metadata::{MetadataFile, UNMANAGED_SECTION};
-use crate::client::name_pattern::NamePattern;
 use crate::client::resource_name::ResourceName;
+use crate::client::resource_pattern::ResourceNamePattern;
 use crate::terminal::text_file;
 
 /// The part of a tree that a path would be. Its value is the distance to the root of the tree.
@@ -22,7 +22,7 @@ pub(super) enum TreeLevel {
 /// The patterns of one `about.toml`.
 #[derive(Debug, Clone)]
 struct DeclaredPatterns {
-    patterns: Vec<NamePattern>,
+    patterns: Vec<ResourceNamePattern>,
     /// The components of the input's path below the root of the tree.
     position: Vec<String>,
 }
@@ -70,7 +70,7 @@ impl UnmanagedConfigs {
         self
     }
 
-    fn push(&mut self, patterns: Vec<NamePattern>, position: Vec<String>) {
+    fn push(&mut self, patterns: Vec<ResourceNamePattern>, position: Vec<String>) {
         if !patterns.is_empty() {
             self.0.push(DeclaredPatterns { patterns, position });
         }
@@ -97,7 +97,7 @@ fn spellings(path: &Path) -> BTreeSet<PathBuf> {
     written.into_iter().chain(fs::canonicalize(path).ok()).collect()
 }
 
-fn read_patterns(directory: &Path, encoding: Option<&str>) -> Result<Vec<NamePattern>> {
+fn read_patterns(directory: &Path, encoding: Option<&str>) -> Result<Vec<ResourceNamePattern>> {
     let mut patterns = Vec::new();
     for path in MetadataFile::find(directory) {
         let label = path.display();

@@ -6,9 +6,9 @@ use quorate_core::key::{DataId, InvalidKey};
 
 /// `NAMESPACE/GROUP/DATA-ID`, in which `*` matches any characters within a part.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NamePattern([String; 3]);
+pub(crate) struct ResourceNamePattern([String; 3]);
 
-impl NamePattern {
+impl ResourceNamePattern {
     /// Parses a pattern.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 
 mod commands;
 mod everyday;
+mod gitops;
 mod links;
 mod markdown;
 mod path;

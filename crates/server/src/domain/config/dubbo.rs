@@ -75,7 +75,7 @@ mod tests {
             ("dubbo", "com.acme.Orders:provider:.configurators", false),
             ("dubbo", "com.acme.Orders:consumer:eu.condition-router", false),
             (revision, "dubbo.properties", false),
-            (&revision[1..], "shop", false),
+            (revision.trim_start_matches('0'), "shop", false),
             (&format!("{revision}0"), "shop", false),
             (&revision.replace('f', "g"), "shop", false),
         ] {

@@ -16,6 +16,7 @@ pub(crate) mod identity;
 pub(crate) mod lenient_serde;
 mod options;
 pub(crate) mod resource_name;
+pub(crate) mod resource_pattern;
 pub(crate) mod response;
 pub(crate) mod saved_logins;
 mod stream;

@@ -16,7 +16,9 @@ use quorate::domain::config::restore::leftovers::{NOT_RESTARTED, grays_at};
 use quorate::domain::config::restore::past_state::{
     InvalidTarget, PastState, PastVersion, RestoreTarget,
 };
-use quorate::domain::config::restore::plan::{RestoreChange, RestoreScope, invalid_version};
+use quorate::domain::config::restore::plan::{
+    RestoreChange, RestoreOperation, RestoreScope, invalid_version,
+};
 use quorate::domain::config::restore::version::RestoredVersion;
 use quorate_core::content::Md5;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
@@ -235,7 +237,9 @@ impl LoadedPlan {
             RestoreTarget::Time(time) => request.time = Some(time.0),
         }
         let report = ctx.server.post_json("/quorate/v1/restore/plan", &request).await;
-        Ok(Self { report: report.map_err(explain_unsupported)?, ..Self::default() })
+        let mut report = report.map_err(explain_unsupported)?;
+        limit_deletions(&mut report, scope);
+        Ok(Self { report, ..Self::default() })
     }
 
     /// Takes the unknown versions from an earlier backup. A configuration that it lacks stays unknown,
@@ -335,7 +339,7 @@ impl LoadedPlan {
                 return Ok(());
             }
             PastVersion::Absent if row.is_none() => return Ok(()),
-            PastVersion::Absent if !scope.prunes => {
+            PastVersion::Absent if !scope.deletes(key.parts()) => {
                 report.created_later.push(key.into());
                 return Ok(());
             }
@@ -372,6 +376,14 @@ impl LoadedPlan {
     }
 }
 
+/// Corrects the plan of an older server, which also deletes what Dubbo publishes.
+fn limit_deletions(report: &mut RestorePlanReport, scope: &RestoreScope) {
+    let kept = report.changes.extract_if(.., |row| {
+        row.change.operation == RestoreOperation::Remove && !scope.deletes(row.name.parts())
+    });
+    report.created_later.extend(kept.map(|row| row.name));
+}
+
 fn to_version(current: &CurrentConfig) -> RestoredVersion {
     let metadata = current.metadata();
     RestoredVersion {
@@ -384,5 +396,32 @@ fn to_version(current: &CurrentConfig) -> RestoredVersion {
         effect: metadata.effect.unwrap_or_default(),
         schema: metadata.schema.unwrap_or_default(),
         encrypted_data_key: metadata.encrypted_data_key.unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_of_older_server_loses_only_deletions_of_dubbo() {
+        let row = |data_id, operation| RestoreRow {
+            name: (&ResourceName::new("prod", "mapping", data_id)).into(),
+            change: RestoreChange {
+                operation,
+                expected_revision: 1,
+                history_id: None,
+                bytes: 0,
+                fields: Vec::new(),
+            },
+        };
+        let others = || {
+            vec![row("routes.yaml", RestoreOperation::Remove), row("a.B", RestoreOperation::Create)]
+        };
+        let mut report = RestorePlanReport { changes: others(), ..RestorePlanReport::default() };
+        report.changes.push(row("a.Later", RestoreOperation::Remove));
+        limit_deletions(&mut report, &RestoreScope { namespace: None, group: None, prunes: true });
+        assert_eq!(report.changes, others());
+        assert_eq!(report.created_later, [row("a.Later", RestoreOperation::Remove).name]);
     }
 }

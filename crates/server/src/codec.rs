@@ -7,6 +7,7 @@
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
 //! - [`sql`], [`json_export`]: dumps of Nacos's database, and exports of Apollo, Consul and etcd.
+//! - [`escapes`]: the search for a value that is written with escape sequences.
 //! - [`shell`]: quoting for suggested commands.
 
 pub mod archive;
@@ -14,6 +15,7 @@ pub mod base64;
 pub(crate) mod boolean;
 pub(crate) mod bounded_json;
 pub mod date;
+pub(crate) mod escapes;
 pub mod excerpt;
 pub(crate) mod fast_hash;
 pub mod form;

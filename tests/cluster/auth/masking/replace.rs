@@ -1,5 +1,7 @@
 //! `quorate config replace`.
 
+mod inside;
+
 use serde_json::json;
 
 use super::{MARKER, MaskedCluster};

@@ -19,6 +19,7 @@ use super::masking::view::PLACEHOLDER;
 use super::masking::write_check::is_client_encrypted;
 use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Action, Caller, Denied, Read, ResourceKind, ResourcePath};
+use crate::codec::shell;
 use crate::document::error::UnreadableContent;
 use crate::document::flat::FlatContent;
 use crate::document::format::DocumentFormat;
@@ -26,7 +27,7 @@ use crate::document::key_name::{KeyName, without_indexes};
 use crate::document::lookup::LookupError;
 use crate::document::profiles::ProfileKey;
 use crate::document::readers;
-use crate::document::replace::{self, ValueOccurrence};
+use crate::document::replace::{self, OccurrenceForm, ValueOccurrence, is_word_character};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::safe_changes::rollout::query;
@@ -39,7 +40,10 @@ const MAX_PAGE_BYTES: usize = 4 << 20;
 pub(crate) struct ValueReplacement {
     pub(crate) namespace: NamespaceId,
     pub(crate) group: Option<String>,
+    /// Limits the keys whose whole value is replaced.
     pub(crate) key: Option<KeyName>,
+    /// The keys in whose values a part is replaced.
+    pub(crate) inside: Vec<KeyName>,
     pub(crate) old: String,
     pub(crate) new: String,
     /// Whether the names of keys are shown without masking.
@@ -66,7 +70,7 @@ impl ValueReplacement {
             caller.authorize::<Read, _>(ResourcePath { namespace, group: "*", kind, name: "*" })?;
         }
         let started = Instant::now();
-        let plan = ReplacementPlan::default();
+        let plan = ReplacementPlan { checks_encodings: true, ..ReplacementPlan::default() };
         let mut page = ReplacementPage { request: self, state, auditor, plan, bytes: 0 };
         let all = state.configs_between(KeyBounds { after, before: None }, Some(&self.namespace));
         for (key, entry) in cancellation.until_canceled(all).filter(|it| self.selects(caller, it.0))
@@ -87,13 +91,52 @@ impl ValueReplacement {
             && caller.can(key, Action::Read)
     }
 
-    /// Returns whether a value of the content has the old text. Content without keys is one value.
-    fn occurs_in(&self, key: &GroupKey, version: &ContentVersion) -> bool {
+    /// Returns whether the new text can be a part of a value whose syntax is unknown.
+    pub(crate) fn is_embeddable(&self) -> bool {
+        self.new.chars().all(is_word_character)
+    }
+
+    /// Returns the words for the old text if a value of the content has it. Content without keys is
+    /// one value.
+    fn describe_text_in(&self, key: &GroupKey, version: &ContentVersion) -> Option<&'static str> {
         let format = DocumentFormat::of(key.data_id(), version.content_type);
         let found = readers::tree(format, &version.content)
             .and_then(|tree| replace::find(&FlatContent::new(&tree)?, &self.old));
-        let is_in_text = |_| memchr::memmem::find(&version.content, self.old.as_bytes()).is_some();
-        found.map_or_else(is_in_text, |found| !found.is_empty())
+        let forms: Vec<_> = if let Ok(found) = found {
+            found.iter().map(|it| it.form).collect()
+        } else {
+            let text = String::from_utf8_lossy(&version.content);
+            OccurrenceForm::find(&text, &self.old).into_iter().collect()
+        };
+        if forms.contains(&OccurrenceForm::Encoded) {
+            return Some("the old text in an encoded form");
+        }
+        (!forms.is_empty()).then_some("the old text")
+    }
+
+    /// Returns why an occurrence is not replaced, or `None` if it is. `name` is its key as shown.
+    fn reason_to_keep(&self, occurrence: &ValueOccurrence, name: &str) -> Option<String> {
+        const PART: &str = "has the text as only a part of its value";
+        let covers = |it: &KeyName| occurrence.is_below(it);
+        Some(match occurrence.form {
+            OccurrenceForm::Whole if self.key.as_ref().is_none_or(covers) => return None,
+            OccurrenceForm::Whole => "has the value, but is outside the selected key".to_owned(),
+            OccurrenceForm::Encoded => "has the text in an encoded form".to_owned(),
+            OccurrenceForm::Repeated => format!("{PART}, more than once"),
+            OccurrenceForm::InWord => format!("{PART}, next to a character in A-Za-z0-9._-"),
+            OccurrenceForm::Delimited if !self.is_embeddable() => {
+                format!("{PART}; --inside needs a new value with only A-Za-z0-9._-")
+            }
+            OccurrenceForm::Delimited if self.inside.iter().any(covers) => return None,
+            OccurrenceForm::Delimited if name.contains(PLACEHOLDER) => {
+                format!("{PART}; to see the key for --inside, add --reveal")
+            }
+            OccurrenceForm::Delimited if name.contains(char::is_control) => PART.to_owned(),
+            // The flag repeats only the shown name, so it reveals nothing that masking hides.
+            OccurrenceForm::Delimited => {
+                format!("{PART}; to replace it, add {}", shell::option("--inside", name))
+            }
+        })
     }
 }
 
@@ -129,9 +172,9 @@ impl ReplacementPage<'_> {
     }
 
     fn add_skipped(&mut self, key: &GroupKey, version: &ContentVersion, subject: &str) {
-        if self.request.occurs_in(key, version) {
+        if let Some(text) = self.request.describe_text_in(key, version) {
             self.auditor.record(self.state, key);
-            self.add_unchanged(key, &format!("{subject} keeps the old text"));
+            self.add_unchanged(key, &format!("{subject} keeps {text}"));
         }
     }
 
@@ -150,7 +193,7 @@ impl ReplacementPage<'_> {
         format: Option<DocumentFormat>,
         version: &ContentVersion,
     ) -> Result<(), UnreadableContent> {
-        let ValueReplacement { old, new, key: wanted, .. } = self.request;
+        let ValueReplacement { old, new, inside, .. } = self.request;
         let tree = readers::tree(format, &version.content)?;
         let flat = FlatContent::new(&tree)?;
         let found = replace::find(&flat, old)?;
@@ -161,28 +204,20 @@ impl ReplacementPage<'_> {
         let mut keys = Vec::new();
         let mut indexes = BTreeSet::new();
         for (it, name) in found.iter().zip(self.names(key, version, &flat, &found)) {
-            if !it.is_whole {
-                self.add_unchanged(
-                    key,
-                    &format!("{name} has the text as only a part of its value"),
-                );
-            } else if wanted
-                .as_ref()
-                .is_some_and(|name| !name.covers(&it.key.path, &it.key.profile))
-            {
-                self.add_unchanged(
-                    key,
-                    &format!("{name} has the value, but is outside the selected key"),
-                );
-            } else {
-                self.bytes += name.len() + it.key.path.len();
-                indexes.insert(it.index);
-                keys.push(ReplacedKey { key: name, id: without_indexes(&it.key.path) });
+            if let Some(reason) = self.request.reason_to_keep(it, &name) {
+                self.add_unchanged(key, &format!("{name} {reason}"));
+                continue;
             }
+            let is_inside = it.form != OccurrenceForm::Whole;
+            let used = inside.iter().enumerate().filter(|(_, name)| is_inside && it.is_below(name));
+            self.plan.used_inside.extend(used.map(|(index, _)| index));
+            self.bytes += name.len() + it.key.path.len();
+            indexes.insert(it.index);
+            keys.push(ReplacedKey { key: name, id: without_indexes(&it.key.path), is_inside });
         }
         if !keys.is_empty() {
             let text = String::from_utf8_lossy(&version.content);
-            match replace::replace(&flat, &text, &indexes, new) {
+            match replace::replace(&flat, &text, &indexes, old, new) {
                 Ok(content) => self.add_config(key, entry, content, keys),
                 Err(error) => self.add_obstacle(key, &error),
             }

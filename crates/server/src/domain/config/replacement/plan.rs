@@ -1,10 +1,12 @@
 //! The plan that a replacement returns.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// One page of the plan.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReplacementPlan {
     pub configs: Vec<ReplacedConfig>,
@@ -16,6 +18,11 @@ pub struct ReplacementPlan {
     pub unparsed: usize,
     /// Number of configs that were not searched because their clients encrypt them.
     pub encrypted: usize,
+    /// Whether unchanged also names the places that have the text in an encoded form. Release 0.7.0
+    /// omits this field.
+    pub checks_encodings: bool,
+    /// The positions, from 0, of the request's inside keys that selected a value on this page.
+    pub used_inside: BTreeSet<usize>,
     /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
 }
@@ -36,11 +43,13 @@ pub struct ReplacedConfig {
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReplacedKey {
     /// PATH or PATH@PROFILE, masked as in the config's view.
     pub key: String,
     /// The unmasked path, in a form that is equal for all spellings and list indexes.
     pub id: String,
+    /// Whether only a part of the value changes.
+    pub is_inside: bool,
 }

@@ -11,13 +11,14 @@ use crate::domain::config::replacement::ValueReplacement;
 use crate::domain::config::replacement::plan::ReplacementPlan;
 
 const MAX_VALUE_BYTES: usize = 64 << 10;
+const MAX_INSIDE_KEYS: usize = 100;
 
 pub(crate) async fn plan(request: NativeRequest) -> NativeResult<Json<ReplacementPlan>> {
     let state = request.snapshot();
     let caller = request.caller().clone();
     let actor = request.actor();
     let parameters = &request.parameters()?;
-    let ReplacementRequest { namespace, group, key, old, new } = request.json()?;
+    let ReplacementRequest { namespace, group, key, inside, old, new } = request.json()?;
     if [&old, &new].iter().any(|it| !(1..=MAX_VALUE_BYTES).contains(&it.len())) {
         return Err(bad_request(&format!(
             "the old and the new value must have 1 to {MAX_VALUE_BYTES} bytes"
@@ -26,15 +27,25 @@ pub(crate) async fn plan(request: NativeRequest) -> NativeResult<Json<Replacemen
     if old == new {
         return Err(bad_request("the old and the new value are the same"));
     }
+    if inside.len() > MAX_INSIDE_KEYS {
+        return Err(bad_request(&format!("inside may have at most {MAX_INSIDE_KEYS} keys")));
+    }
     let replacement = ValueReplacement {
         namespace: NamespaceId::parse_or_public(&namespace)
             .map_err(|reason| bad_request(&format!("invalid namespace: {reason}")))?,
         group: group.filter(|it| !it.is_empty()),
         key: key.as_deref().map(key_name).transpose()?,
+        inside: inside.iter().map(|it| key_name(it)).collect::<Result<_, _>>()?,
         old,
         new,
         is_revealed: parameters.is_reveal()?,
     };
+    if !inside.is_empty() && !replacement.is_embeddable() {
+        return Err(bad_request(
+            "to replace a part of a value, the new value may have only the characters A-Za-z0-9._-, \
+             because others may need escaping there",
+        ));
+    }
     let after = parameters.after()?;
     let job = request.app.scan_documents(move |app, cancellation| {
         let auditor = RevealAuditor { audit: &app.audit, actor };

@@ -36,11 +36,12 @@ impl ReplaceArgs {
             namespace: namespace.to_owned(),
             group: ctx.group().map(str::to_owned),
             key: self.key.clone(),
+            inside: self.inside.clone(),
             old,
             new,
         };
         let found = plan::fetch(ctx, &request).await?;
-        plan::warn(&found);
+        plan::warn(&request, &found);
         check(namespace, &found)?;
         let changes = changes(ctx, namespace, &found.configs).await?;
         let rows = plan::rows(ctx, namespace, &found.configs).await?;
@@ -74,8 +75,9 @@ impl ReplaceArgs {
 
     /// Fails if unrelated keys may have the same value by chance, and no person reviews them.
     fn check_key_names(&self, found: &ReplacementPlan, asks: bool) -> Result<()> {
-        let ids: BTreeSet<_> =
-            found.configs.iter().flat_map(|it| &it.keys).map(|it| &it.id).collect();
+        // The user has named the keys for `--inside`.
+        let whole = found.configs.iter().flat_map(|it| &it.keys).filter(|it| !it.is_inside);
+        let ids: BTreeSet<_> = whole.map(|it| &it.id).collect();
         if ids.len() > 1 && self.key.is_none() && !self.all {
             let text = format!("{} different keys have this value", ids.len());
             ensure!(

@@ -29,10 +29,14 @@ pub(in crate::cli) struct ReplaceArgs {
     /// File with the new value
     #[arg(long, value_name = "FILE", conflicts_with = "new")]
     new_file: Option<PathBuf>,
-    /// Replace only in this key or below it, such as db.password, or db.password@prod for a Spring
-    /// profile
+    /// Replace whole values only in this key or below it, such as db.password, or db.password@prod
+    /// for a Spring profile
     #[arg(long, value_name = "PATH")]
     pub(super) key: Option<String>,
+    /// Also replace the text within the value of this key, such as a JDBC URL (repeatable). The new
+    /// value may have only ASCII letters, digits, dots, underscores and hyphens
+    #[arg(long, value_name = "KEY")]
+    pub(super) inside: Vec<String>,
     /// Replace the value even in keys with different names
     #[arg(long)]
     pub(super) all: bool,
@@ -78,8 +82,18 @@ impl ReplaceArgs {
                 print_error(&format!("warning: the {name} value {warning}"));
             }
         }
+        if has_placeholder(&new) && !has_placeholder(&old) {
+            print_error(
+                "warning: the new value contains a ${...} placeholder: Spring resolves it, and \
+                 other applications get the text as it is",
+            );
+        }
         Ok([old, new])
     }
+}
+
+fn has_placeholder(value: &str) -> bool {
+    value.split_once("${").is_some_and(|(_, rest)| rest.contains('}'))
 }
 
 fn read(prompt: &str, argument: Option<&String>, file: Option<&PathBuf>) -> Result<String> {

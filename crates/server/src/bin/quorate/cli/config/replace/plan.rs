@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::replacement::ReplacementRequest;
 use quorate::codec::form::encoded;
+use quorate::codec::shell;
 use quorate::domain::config::masking::view::PLACEHOLDER;
 use quorate::domain::config::replacement::plan::{ReplacedConfig, ReplacementPlan};
 use serde::Serialize;
@@ -12,7 +13,7 @@ use serde::Serialize;
 use crate::cli::context::CommandContext;
 use crate::client::change_request::{MAX_BATCH_BYTES, MAX_CHANGES};
 use crate::client::resource_name::ResourceName;
-use crate::client::response::error_status;
+use crate::client::response::{ServerError, error_status};
 use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
 
 /// Maximum number of applications in a row of the table.
@@ -23,7 +24,7 @@ pub(super) async fn fetch(
     ctx: &CommandContext,
     request: &ReplacementRequest,
 ) -> Result<ReplacementPlan> {
-    let mut plan = ReplacementPlan::default();
+    let mut plan = ReplacementPlan { checks_encodings: true, ..ReplacementPlan::default() };
     let mut after = String::new();
     loop {
         let path = format!(
@@ -34,6 +35,10 @@ pub(super) async fn fetch(
             Err(error) if error_status(&error) == Some(404) => {
                 bail!("the server does not support `config replace`: upgrade it")
             }
+            Err(error) if rejects_inside(&error) => bail!(
+                "the server does not support --inside: upgrade it, or omit the flag and edit those \
+                 values. Nothing was changed"
+            ),
             page => page?,
         };
         plan.configs.extend(page.configs);
@@ -41,6 +46,8 @@ pub(super) async fn fetch(
         plan.obstacles.extend(page.obstacles);
         plan.unparsed += page.unparsed;
         plan.encrypted += page.encrypted;
+        plan.checks_encodings &= page.checks_encodings;
+        plan.used_inside.extend(page.used_inside);
         let bytes: usize = plan.configs.iter().map(|it| it.content.len()).sum();
         ensure!(
             plan.configs.len() <= MAX_CHANGES && bytes <= MAX_BATCH_BYTES,
@@ -53,10 +60,27 @@ pub(super) async fn fetch(
     }
 }
 
+/// Release 0.7.0 names a field that it does not know only in its message.
+fn rejects_inside(error: &anyhow::Error) -> bool {
+    ServerError::of(error)
+        .is_some_and(|it| it.status == 400 && it.message.contains("unknown field `inside`"))
+}
+
 /// Prints what the plan leaves out.
-pub(super) fn warn(plan: &ReplacementPlan) {
+pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan) {
     for message in &plan.unchanged {
         print_error(&format!("warning: not changed: {}", message.replace('\n', "\\n")));
+    }
+    for (index, key) in request.inside.iter().enumerate() {
+        if !plan.used_inside.contains(&index) {
+            print_error(&format!("warning: {} changes no value", shell::option("--inside", key)));
+        }
+    }
+    if !plan.checks_encodings {
+        print_error(
+            "warning: this server is too old to search for the old value in encoded forms: \
+             percent-encoding, XML entities, and the escapes of JSON and properties",
+        );
     }
     for (count, text) in [
         (plan.unparsed, "could not be parsed"),

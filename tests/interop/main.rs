@@ -11,6 +11,7 @@ mod ai_registry;
 mod clients;
 mod endpoint;
 mod frameworks;
+mod gitops;
 #[path = "../harness/harness.rs"]
 mod harness;
 mod java_properties;

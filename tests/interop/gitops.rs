@@ -1,0 +1,236 @@
+//! Real applications with Git as the source: `apply` and `config restore` keep what Dubbo publishes,
+//! and a Spring application gets a password that the tree never has.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+
+use super::JVM_START_TIMEOUT;
+use super::clients::{compile, java, run};
+use super::spring::SpringApp;
+use crate::harness::{Client, Cluster, Key, quorate, wait_until};
+
+/// A node, and a directory for the tree and for the applications' files.
+struct TreeFixture {
+    cluster: Cluster,
+    home: TempDir,
+}
+
+impl TreeFixture {
+    async fn start() -> Self {
+        let cluster = Cluster::start(1).await;
+        cluster.wait_for_feature_level().await;
+        let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        Self { cluster, home }
+    }
+
+    fn node(&self) -> &Client {
+        self.cluster.client(0)
+    }
+
+    fn tree(&self) -> PathBuf {
+        self.home.path().join("configs")
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        let path = self.tree().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    /// Runs a command, in which `TREE` stands for the tree, and returns all that it prints.
+    async fn cli(&self, line: &str) -> String {
+        let tree = self.tree().display().to_string();
+        let server = format!("--server=http://{}", self.node().address());
+        let words = line.split(' ').map(|it| if it == "TREE" { &*tree } else { it });
+        let output = quorate(&Vec::from_iter(words.chain([&*server]))).await;
+        assert!(output.success, "{line}: {output:#?}");
+        let printed = output.stderr + &output.stdout;
+        println!("$ quorate {line}\n{printed}");
+        printed
+    }
+
+    async fn get_json(&self, path: &str) -> Value {
+        serde_json::from_slice(&self.node().get_path(path).await.unwrap().body).unwrap()
+    }
+
+    /// Starts a Dubbo provider or consumer without cached metadata, and waits for its success.
+    async fn start_dubbo(&self, class_path: &str, role: &str, metadata_type: &str) -> Child {
+        let home = self.home.path().join(role);
+        fs::create_dir(&home).unwrap();
+        let mut command = java(class_path);
+        command.args(["pair.Single", role, metadata_type]).arg(self.node().address().to_string());
+        command.current_dir(home).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut process = command.kill_on_drop(true).spawn().expect("Java starts");
+        let mut lines = BufReader::new(process.stdout.as_mut().expect("piped")).lines();
+        let line = tokio::time::timeout(2 * JVM_START_TIMEOUT, lines.next_line()).await;
+        let line = line.expect("a line in time").unwrap().unwrap_or_default();
+        assert!(line.starts_with("ok   "), "{role}: {line}");
+        process
+    }
+
+    /// Waits until a new consumer could find the provider.
+    async fn wait_for_dubbo_provider(&self, metadata_type: &str) {
+        wait_until("the provider's instance and metadata", JVM_START_TIMEOUT, async || {
+            let list = self.get_json("/nacos/v1/ns/instance/list?serviceName=provider").await;
+            let instance = list["hosts"].get(0)?;
+            assert_eq!(instance["ip"], "127.0.0.1");
+            let metadata = &instance["metadata"];
+            assert_eq!(metadata["dubbo.metadata.storage-type"], metadata_type, "{metadata}");
+            let revision = metadata["dubbo.metadata.revision"].as_str()?;
+            let configs = self.get_json("/quorate/v1/configs").await.to_string();
+            let has_group = |group: &str| configs.contains(&format!(r#""group":"{group}""#));
+            let has_metadata = metadata_type == "local" || has_group(revision);
+            (has_group("mapping") && has_group("dubbo") && has_metadata).then_some(())
+        })
+        .await;
+    }
+
+    /// Exports the namespace, and gives each of Dubbo's files the content of a former deployment.
+    async fn export_outdated_dubbo_files(&self) {
+        self.cli("config export TREE -n public").await;
+        let paths = |it: PathBuf| fs::read_dir(it).unwrap().map(|entry| entry.unwrap().path());
+        for group in paths(self.tree().join("public")).filter(|it| !it.ends_with("DEFAULT_GROUP")) {
+            let content = if group.ends_with("mapping") { "former-provider" } else { "{}" };
+            paths(group).for_each(|file| fs::write(file, content).unwrap());
+        }
+        fs::remove_file(self.tree().join("public/DEFAULT_GROUP/unused.yaml")).unwrap();
+    }
+
+    async fn git(&self, line: &str) -> String {
+        let mut git = Command::new("git");
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.tree());
+        git.args(["-c", "user.name=ci", "-c", "user.email=ci@example.com"]).args(line.split(' '));
+        String::from_utf8(run(&mut git).await.unwrap().stdout).unwrap()
+    }
+
+    async fn commit(&self) {
+        self.git("add --all").await;
+        self.git("commit --allow-empty --message=change").await;
+    }
+}
+
+fn key(data_id: &str) -> Key {
+    Key { data_id: data_id.to_owned(), group: "DEFAULT_GROUP".to_owned() }
+}
+
+/// A command that deletes what its source lacks.
+#[derive(Clone, Copy)]
+enum Pruning {
+    TreeWithoutDubboFiles,
+    TreeWithOutdatedDubboFiles,
+    Restore,
+}
+
+/// Prunes while a provider with `register-mode=instance` runs, and then starts a consumer.
+async fn check_new_consumer_after(pruning: Pruning, metadata_type: &str) {
+    let class_path = compile("dubbo", "dubbo", &[]).await;
+    let fixture = TreeFixture::start().await;
+    let node = fixture.node();
+    let before_provider = node.publish(&key("app.yaml"), "a: 1\n").await.acknowledged();
+    node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
+    let _provider = fixture.start_dubbo(&class_path, "provider", metadata_type).await;
+    fixture.wait_for_dubbo_provider(metadata_type).await;
+
+    let apply = "apply -f TREE -n public --prune";
+    let restore = format!("config restore -n public --to {before_provider} --prune --yes");
+    match pruning {
+        Pruning::TreeWithoutDubboFiles => fixture.write("public/DEFAULT_GROUP/app.yaml", "a: 1\n"),
+        Pruning::TreeWithOutdatedDubboFiles => fixture.export_outdated_dubbo_files().await,
+        Pruning::Restore => {}
+    }
+    fixture.cli(if matches!(pruning, Pruning::Restore) { &restore } else { apply }).await;
+    assert_eq!(node.read(&key("unused.yaml")).await, None);
+    fixture.start_dubbo(&class_path, "consumer", metadata_type).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn dubbo_consumer_starts_after_prune() {
+    check_new_consumer_after(Pruning::TreeWithoutDubboFiles, "local").await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn dubbo_consumer_starts_after_prune_with_remote_metadata() {
+    check_new_consumer_after(Pruning::TreeWithoutDubboFiles, "remote").await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn dubbo_consumer_starts_after_outdated_tree() {
+    check_new_consumer_after(Pruning::TreeWithOutdatedDubboFiles, "local").await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn dubbo_consumer_starts_after_outdated_tree_with_remote_metadata() {
+    check_new_consumer_after(Pruning::TreeWithOutdatedDubboFiles, "remote").await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn dubbo_consumer_starts_after_restore() {
+    check_new_consumer_after(Pruning::Restore, "local").await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn dubbo_consumer_starts_after_restore_with_remote_metadata() {
+    check_new_consumer_after(Pruning::Restore, "remote").await;
+}
+
+/// Follows "Keep passwords out of Git" in docs/guides/gitops.md. The application's greeting is a
+/// JDBC URL with the password, followed by `limits.max`.
+#[tokio::test]
+#[ignore = "applications: builds a Java application"]
+async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
+    const URL: &str = "jdbc:mysql://db/orders?password=";
+    let class_path = compile("spring", "spring", &[]).await;
+    let fixture = TreeFixture::start().await;
+    let node = fixture.node();
+    let app_yaml = |max: u32| format!("greeting: {URL}${{secrets.db}}\nlimits:\n  max: {max}\n");
+    node.publish(&key("secrets.yaml"), "secrets:\n  db: Zx9marker1\n").await.acknowledged();
+    node.publish(&key("app.yaml"), &app_yaml(3)).await.acknowledged();
+    fixture.write("about.toml", "[unmanaged]\npatterns = [\"*/*/secrets.yaml\"]\n");
+    let exported = fixture.cli("config export TREE -n public").await;
+    assert!(!exported.contains("warning"), "{exported}");
+    fixture.git("init").await;
+    fixture.commit().await;
+
+    let server = node.address();
+    let properties = format!(
+        "spring.application.name=orders\n\
+         spring.cloud.nacos.config.server-addr={server}\n\
+         spring.cloud.nacos.discovery.server-addr={server}\n\
+         spring.config.import=nacos:secrets.yaml,nacos:app.yaml\n"
+    );
+    let launch = || {
+        SpringApp::launch(&class_path, Ipv4Addr::LOCALHOST, "application.properties", &properties)
+    };
+    let app = launch().await;
+    app.wait_for_greeting(&format!("{URL}Zx9marker1 3")).await;
+
+    fixture.cli("config replace Zx9marker1 Zx9marker2 -n public").await;
+    app.wait_for_greeting(&format!("{URL}Zx9marker2 3")).await;
+
+    node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
+    fixture.write("public/DEFAULT_GROUP/app.yaml", &app_yaml(4));
+    fixture.commit().await;
+    fixture.cli("apply -f TREE --prune").await;
+    assert_eq!(node.read(&key("unused.yaml")).await, None);
+    app.wait_for_greeting(&format!("{URL}Zx9marker2 4")).await;
+    drop(app);
+    launch().await.wait_for_greeting(&format!("{URL}Zx9marker2 4")).await;
+
+    fixture.cli("config export TREE -n public").await;
+    fixture.commit().await;
+    let history = fixture.git("log --patch").await;
+    assert!(history.contains("${secrets.db}") && !history.contains("Zx9marker"), "{history}");
+}

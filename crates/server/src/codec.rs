@@ -19,7 +19,7 @@ pub(crate) mod escapes;
 pub mod excerpt;
 pub(crate) mod fast_hash;
 pub mod form;
-pub(crate) mod glob;
+pub mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
 pub mod hex_and_address;

@@ -100,7 +100,6 @@ impl TreeFixture {
             let content = if group.ends_with("mapping") { "former-provider" } else { "{}" };
             paths(group).for_each(|file| fs::write(file, content).unwrap());
         }
-        fs::remove_file(self.tree().join("public/DEFAULT_GROUP/unused.yaml")).unwrap();
     }
 
     async fn git(&self, line: &str) -> String {
@@ -134,7 +133,6 @@ async fn check_new_consumer_after(pruning: Pruning, metadata_type: &str) {
     let fixture = TreeFixture::start().await;
     let node = fixture.node();
     let before_provider = node.publish(&key("app.yaml"), "a: 1\n").await.acknowledged();
-    node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
     let _provider = fixture.start_dubbo(&class_path, "provider", metadata_type).await;
     fixture.wait_for_dubbo_provider(metadata_type).await;
 
@@ -145,6 +143,7 @@ async fn check_new_consumer_after(pruning: Pruning, metadata_type: &str) {
         Pruning::TreeWithOutdatedDubboFiles => fixture.export_outdated_dubbo_files().await,
         Pruning::Restore => {}
     }
+    node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
     fixture.cli(if matches!(pruning, Pruning::Restore) { &restore } else { apply }).await;
     assert_eq!(node.read(&key("unused.yaml")).await, None);
     fixture.start_dubbo(&class_path, "consumer", metadata_type).await;
@@ -195,8 +194,9 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     let class_path = compile("spring", "spring", &[]).await;
     let fixture = TreeFixture::start().await;
     let node = fixture.node();
-    let app_yaml = |max: u32| format!("greeting: {URL}${{secrets.db}}\nlimits:\n  max: {max}\n");
-    node.publish(&key("secrets.yaml"), "secrets:\n  db: Zx9marker1\n").await.acknowledged();
+    let app_yaml =
+        |max: u32| format!("greeting: {URL}${{secrets.db-password}}\nlimits:\n  max: {max}\n");
+    node.publish(&key("secrets.yaml"), "secrets.db-password: Zx9marker1\n").await.acknowledged();
     node.publish(&key("app.yaml"), &app_yaml(3)).await.acknowledged();
     fixture.write("about.toml", "[unmanaged]\npatterns = [\"*/*/secrets.yaml\"]\n");
     let exported = fixture.cli("config export TREE -n public").await;
@@ -216,6 +216,11 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     };
     let app = launch().await;
     app.wait_for_greeting(&format!("{URL}Zx9marker1 3")).await;
+    wait_until("the listener of the secrets", JVM_START_TIMEOUT, async || {
+        let path = "/quorate/v1/configs/clients?group=DEFAULT_GROUP&dataId=secrets.yaml";
+        (fixture.get_json(path).await["current"] == 1).then_some(())
+    })
+    .await;
 
     fixture.cli("config replace Zx9marker1 Zx9marker2 -n public").await;
     app.wait_for_greeting(&format!("{URL}Zx9marker2 3")).await;
@@ -232,5 +237,8 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     fixture.cli("config export TREE -n public").await;
     fixture.commit().await;
     let history = fixture.git("log --patch").await;
-    assert!(history.contains("${secrets.db}") && !history.contains("Zx9marker"), "{history}");
+    assert!(
+        history.contains("${secrets.db-password}") && !history.contains("Zx9marker"),
+        "{history}"
+    );
 }

@@ -98,6 +98,16 @@ async fn inside_changes_only_unambiguous_places_of_named_keys() {
 }
 
 #[tokio::test]
+async fn hidden_key_is_printed_in_flag_only_after_reveal() {
+    let masked = MaskedCluster::start().await;
+    masked.store("dev/k/hidden.pem&type=yaml", "private-name: u:Zx9marker1@h").await;
+    let output = masked.expect_output("dev", COMMAND, 1, &["for --inside, add --reveal"]).await;
+    assert!(!output.stderr.contains("private-name"), "{output:#?}");
+    let line = format!("{COMMAND} --reveal");
+    masked.expect_output("dev", &line, 1, &["add --inside private-name\n"]).await;
+}
+
+#[tokio::test]
 async fn encoded_password_is_reported_and_never_changed() {
     let masked = MaskedCluster::start().await;
     masked.store("dev/k/a.yaml", "password: Zx9marker@&1\n").await;

@@ -1,6 +1,7 @@
 //! The plan that a replacement returns.
 
 use std::collections::BTreeSet;
+use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +21,10 @@ pub struct ReplacementPlan {
     pub encrypted: usize,
     /// Whether unchanged also names the places that have the text in an encoded form. Release 0.7.0
     /// omits this field.
+    #[serde(skip_serializing_if = "Not::not")]
     pub checks_encodings: bool,
     /// The positions, from 0, of the request's inside keys that selected a value on this page.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub used_inside: BTreeSet<usize>,
     /// Cursor to send as after for the next page, or null on the last page.
     pub next: Option<String>,
@@ -51,5 +54,6 @@ pub struct ReplacedKey {
     /// The unmasked path, in a form that is equal for all spellings and list indexes.
     pub id: String,
     /// Whether only a part of the value changes.
+    #[serde(skip_serializing_if = "Not::not")]
     pub is_inside: bool,
 }

@@ -35,7 +35,12 @@ fn in_values(
     data_id: &str,
     version: &ContentVersion,
 ) -> Result<bool, UnreadableContent> {
-    let tree = readers::tree(DocumentFormat::of(data_id, version.content_type), &version.content)?;
+    // Dubbo and Sentinel publish JSON without a type or an extension.
+    let format = DocumentFormat::of(data_id, version.content_type).or_else(|| {
+        matches!(version.content.trim_ascii_start(), [b'{' | b'[', ..])
+            .then_some(DocumentFormat::Json)
+    });
+    let tree = readers::tree(format, &version.content)?;
     let flat = FlatContent::new(&tree)?;
     let found = detect(rules, KnownStructure::of(data_id), &flat)?;
     let mut values = flat.values.iter().zip(found);
@@ -94,6 +99,8 @@ mod tests {
             ("a.properties", "url=jdbc:mysql://db/shop?password=${db.password}&ssl=1", false),
             ("a.xml", "<db><password>${db.password}</password></db>", false),
             ("notes", "hello", false),
+            ("rules", r#"{"db": {"password": "hunter2"}}"#, true),
+            ("rules", "[db]\npassword = hunter2", true),
         ] {
             let version = ContentVersion { content: text.into(), content_type: ContentType::Text };
             let found = ConfigMasking::built_in().finds_literal_secret(data_id, &version);

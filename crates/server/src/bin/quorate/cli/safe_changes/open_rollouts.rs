@@ -98,12 +98,7 @@ impl OpenRollouts {
     /// Returns the ID of the started rollout that has created a configuration, and that deletes it if
     /// it is rolled back.
     pub(in crate::cli) fn creator_of(&self, name: &ResourceName) -> Option<u64> {
-        let is_creation = |row: &&OpenChangeRow| {
-            row.state.is_active()
-                && row.operation == PlannedOperation::Create
-                && row.name.parts() == name.parts()
-        };
-        Some(self.rows.iter().find(is_creation)?.rollout)
+        Some(self.created.iter().find(|row| row.name.parts() == name.parts())?.rollout)
     }
 
     /// Fails if a rollout would go on regardless of a write to the configurations in `changed`. The

@@ -94,7 +94,8 @@ impl TreeFixture {
 
     /// Exports the namespace, and gives each of Dubbo's files the content of a former deployment.
     async fn export_outdated_dubbo_files(&self) {
-        self.cli("config export TREE -n public").await;
+        let exported = self.cli("config export TREE -n public").await;
+        assert!(!exported.contains("secrets"), "{exported}");
         let paths = |it: PathBuf| fs::read_dir(it).unwrap().map(|entry| entry.unwrap().path());
         for group in paths(self.tree().join("public")).filter(|it| !it.ends_with("DEFAULT_GROUP")) {
             let content = if group.ends_with("mapping") { "former-provider" } else { "{}" };

@@ -206,7 +206,11 @@ mod tests {
             ("a:pw@h", "pw", Some("pw")),
             (r"a:\npw", "npw", None),
         ] {
-            assert_eq!(find_unescaped(text, value).map(|it| &text[it]), expected, "{text}");
+            assert_eq!(
+                find_unescaped(text, value).map(|it| text.get(it).unwrap()),
+                expected,
+                "{text}"
+            );
         }
     }
 }

@@ -5,7 +5,8 @@ use super::conditions::{
     Condition, FROZEN, INVALID, LOCKED, NEEDS_APPROVAL, NO_ADMINISTER, NO_WRITE, TOO_LARGE,
 };
 use super::fixture::{
-    ACL, APP, Case, INITIAL, OLD, OLD_ACL, Site, check_all, pairs, publish_change, write,
+    ACL, APP, Case, INITIAL, OLD, OLD_ACL, Site, check_all, held_strategy, pairs, publish_change,
+    write,
 };
 use super::shell::Run;
 
@@ -210,4 +211,18 @@ async fn abort_is_checked_against_the_state_that_it_leaves() {
     case.dry_run(user, line).await.assert_succeeds().assert_prints("would delete");
     case.run(user, line).await.assert_succeeds().assert_prints("aborted rollout");
     case.run(user, "quorate config get $NS/$GROUP/new.yaml").await.assert_fails_with("not found");
+}
+
+#[tokio::test]
+async fn rollout_that_creates_a_pruned_config_is_not_spared() {
+    let site = Site::start().await;
+    let case = site.case().await;
+    hold_with_creation(&case).await;
+    case.run(&site.developer, "quorate config export tree --namespace=$NS").await.assert_succeeds();
+    case.write_file("held.json", &held_strategy().to_string());
+    // Without the deletion, the commit has the same changes and strategy as the running rollout.
+    let line = "cd tree/$NS/$GROUP && rm new.yaml && echo 'held: true' > app.yaml && cd ../../.. \
+        && quorate apply -f tree --prune --abort-rollouts --rollout held.json";
+    let run = case.run(&site.developer, line).await;
+    run.assert_succeeds().assert_prints("aborted rollout").assert_prints("created rollout");
 }

@@ -62,11 +62,7 @@ pub(crate) async fn find(
     let inverse: BTreeMap<_, _> = inverse.iter().map(|item| (item.key(), item)).collect();
     let is_covered =
         |item: &ChangeItem| inverse.get(item.key()).is_some_and(|it| is_same(it, item));
-    Ok(items.iter().all(is_covered).then(|| {
-        if items.len() == inverse.len() {
-            MatchingRevert::Exact(id)
-        } else {
-            MatchingRevert::Wider(id)
-        }
-    }))
+    let is_exact = items.len() == inverse.len();
+    let revert = if is_exact { MatchingRevert::Exact(id) } else { MatchingRevert::Wider(id) };
+    Ok(items.iter().all(is_covered).then_some(revert))
 }

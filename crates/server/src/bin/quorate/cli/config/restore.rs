@@ -50,7 +50,7 @@ struct RestoreOutput<'a> {
     earlier: &'a [EarlierVersion],
 }
 
-/// A restore, with what it takes to plan it again.
+/// A restore's plan, and the inputs for planning it again.
 struct RestoreRun<'a> {
     args: &'a ConfigRestoreArgs,
     scope: RestoreScope,

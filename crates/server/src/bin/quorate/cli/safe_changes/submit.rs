@@ -2,7 +2,7 @@
 //! owns the rest: the dry run, the confirmation, `--abort-rollouts`, the request for approval, the
 //! wait and the printed undo.
 //!
-//! - [`plan`]: what a command passes in. [`report`]: what it gets back.
+//! - [`plan`], [`report`]: the input and the result.
 //! - [`request`]: sends one batch. [`rehearsal`]: collects the server's verdict on all of them.
 //! - [`rejection`]: adds the next step to an error, by its code.
 //! - [`older_server`]: the fallbacks for earlier releases.
@@ -110,12 +110,12 @@ pub(in crate::cli) async fn submit(
         || submission.aborts()
         || plan.batches().len() > 1
     {
-        verdict = submission.rehearse(ctx, &plan.batches()).await?;
+        verdict = submission.rehearse(ctx, &plan.batches(), None).await?;
     }
     let deleted = submission.open.deleted_by_abort(&verdict.aborted);
     if !deleted.is_empty() {
         plan.expect_deletions(ctx, &deleted).await?;
-        verdict = submission.rehearse(ctx, &plan.batches()).await?;
+        verdict = submission.rehearse(ctx, &plan.batches(), Some(verdict.aborted)).await?;
     }
     if submission.is_dry_run {
         return submission.report_dry_run(ctx, &plan.batches(), verdict).await;
@@ -131,7 +131,7 @@ pub(in crate::cli) async fn submit(
         plan.refresh(ctx).await?;
         if submission.aborts() {
             // The reply can take minutes, and an abort cannot be undone.
-            verdict = submission.rehearse(ctx, &plan.batches()).await?;
+            verdict = submission.rehearse(ctx, &plan.batches(), Some(verdict.aborted)).await?;
             submission.check(&verdict)?;
         }
     }
@@ -167,14 +167,19 @@ impl Submission {
         }
     }
 
+    /// Has the server check the batches. `aborted` is the choice of an earlier rehearsal, which a
+    /// later one keeps.
     async fn rehearse(
         &self,
         ctx: &CommandContext,
         batches: &[PlannedBatch<'_>],
+        aborted: Option<BTreeSet<u64>>,
     ) -> Result<Verdict> {
         let Self { flags, open, is_dry_run, .. } = self;
-        let rehearsal = Rehearsal { ctx, flags, open, is_dry_run: *is_dry_run };
-        let mut verdict = rehearsal.run(batches).await?;
+        let rehearsal =
+            Rehearsal { ctx, flags, open, is_dry_run: *is_dry_run, may_spare: aborted.is_none() };
+        let candidates = || if flags.abort_rollouts { open.ids() } else { BTreeSet::new() };
+        let mut verdict = rehearsal.run(batches, aborted.unwrap_or_else(candidates)).await?;
         let advice = self.approval_advice(batches);
         for refusal in &mut verdict.refusals {
             rejection::add_next_step(ctx, &mut refusal.error, flags, advice);

@@ -62,7 +62,7 @@ pub(super) enum ApplyMode {
     Import { format: Option<FileFormat>, overwrite: bool, skip_invalid: bool },
 }
 
-/// A plan, with what it takes to make it again.
+/// A plan, and the inputs for making it again.
 struct PlannedUpload<'a> {
     upload: &'a ConfigUpload,
     input: &'a TransferInput,

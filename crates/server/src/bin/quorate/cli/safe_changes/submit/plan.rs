@@ -123,17 +123,19 @@ pub(in crate::cli) struct AtomicPlan {
     pub(in crate::cli) changes: Vec<ConfigChange>,
     /// The publish of content that its configuration already has.
     unchanged: Option<ConfigPublish>,
+    /// The deletions that an abort is expected to make.
+    left_to_abort: Vec<ConfigChange>,
 }
 
 impl AtomicPlan {
     pub(in crate::cli) const fn new(changes: Vec<ConfigChange>) -> Self {
-        Self { changes, unchanged: None }
+        Self { changes, unchanged: None, left_to_abort: Vec::new() }
     }
 
     /// Plans one publish, unless it `is_unchanged`.
     pub(in crate::cli) fn single(publish: ConfigPublish, is_unchanged: bool) -> Self {
         if is_unchanged {
-            Self { changes: Vec::new(), unchanged: Some(publish) }
+            Self { unchanged: Some(publish), ..Self::default() }
         } else {
             Self::new(vec![publish.into()])
         }
@@ -150,13 +152,17 @@ impl ChangePlan for AtomicPlan {
         _ctx: &CommandContext,
         deleted: &BTreeSet<ResourceName>,
     ) -> Result<()> {
-        self.changes.retain(|it| it.as_publish().is_some() || !deleted.contains(&it.name()));
+        let is_deleted =
+            |it: &mut ConfigChange| it.as_publish().is_none() && deleted.contains(&it.name());
+        self.left_to_abort.extend(self.changes.extract_if(.., is_deleted));
         let kept = self.unchanged.take_if(|it| deleted.contains(&ResourceName::from(&it.name)));
         self.changes.extend(kept.map(ConfigChange::from));
         Ok(())
     }
 
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
+        // A rollout that completed just before its abort has deleted nothing.
+        self.changes.append(&mut self.left_to_abort);
         for change in std::mem::take(&mut self.changes) {
             let exists = ctx.fetch_latest(&change.name()).await?.content().is_some();
             match change {

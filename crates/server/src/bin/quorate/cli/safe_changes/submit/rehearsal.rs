@@ -25,11 +25,16 @@ pub(super) struct Rehearsal<'a> {
     /// Whether the user has asked for a dry run. It lists every rejected change, and accepts a user who
     /// may only read.
     pub(super) is_dry_run: bool,
+    /// Whether a rollout that already has the changes is kept instead of aborted.
+    pub(super) may_spare: bool,
 }
 
 impl Rehearsal<'_> {
-    pub(super) async fn run(&self, batches: &[PlannedBatch<'_>]) -> Result<Verdict> {
-        let aborted = if self.flags.abort_rollouts { self.open.ids() } else { BTreeSet::new() };
+    pub(super) async fn run(
+        &self,
+        batches: &[PlannedBatch<'_>],
+        aborted: BTreeSet<u64>,
+    ) -> Result<Verdict> {
         let mut verdict = Verdict { aborted, ..Verdict::default() };
         for batch in batches {
             let mut refusals = self.check(batch, &mut verdict).await?;
@@ -61,10 +66,16 @@ impl Rehearsal<'_> {
             // An older server does not name the rollout of a conflict.
             None => !verdict.aborted.is_empty(),
         };
-        let error = result.as_ref().err().and_then(ServerError::of);
-        if self.flags.is_requested()
-            && error.is_some_and(|it| it.code == "conflict" && is_aborted(it))
-        {
+        let meets_aborted_rollout = match &result {
+            Ok(accepted) => {
+                !self.may_spare
+                    && accepted.rollout().is_some_and(|id| verdict.aborted.contains(&id))
+            }
+            Err(error) => {
+                ServerError::of(error).is_some_and(|it| it.code == "conflict" && is_aborted(it))
+            }
+        };
+        if self.flags.is_requested() && meets_aborted_rollout {
             request.attaches = false;
             result = request.send(self.ctx).await;
         }

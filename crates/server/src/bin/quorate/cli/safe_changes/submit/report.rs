@@ -200,7 +200,7 @@ pub(super) async fn conclude(
             Accepted::Result(result) => {
                 undo.splice(..0, undo_command(ctx, batch, &result));
                 json = pretty_json(&result);
-                results.push(result);
+                results.push(*result);
             }
         }
     }

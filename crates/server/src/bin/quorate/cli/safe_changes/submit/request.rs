@@ -17,7 +17,7 @@ use crate::terminal::output::{plain_text, pluralize};
 /// The response to a batch that the server has accepted.
 pub(super) enum Accepted {
     /// The response of a route that writes, or that builds the changes of a rollout.
-    Result(Received<ChangesResult>),
+    Result(Box<Received<ChangesResult>>),
     Rollout {
         /// In a dry run, the ID is 0 unless an open rollout already has the changes.
         view: Box<Received<RolloutView>>,
@@ -133,7 +133,7 @@ impl BatchRequest<'_> {
                 seen_namespaces::note(&publish.name.namespace);
             }
         }
-        Ok(Accepted::Result(result))
+        Ok(Accepted::Result(Box::new(result)))
     }
 
     async fn create_rollout(

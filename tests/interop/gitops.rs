@@ -195,9 +195,8 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     let class_path = compile("spring", "spring", &[]).await;
     let fixture = TreeFixture::start().await;
     let node = fixture.node();
-    let app_yaml =
-        |max: u32| format!("greeting: {URL}${{secrets.db-password}}\nlimits:\n  max: {max}\n");
-    node.publish(&key("secrets.yaml"), "secrets.db-password: Zx9marker1\n").await.acknowledged();
+    let app_yaml = |max: u32| format!("greeting: {URL}${{db.password}}\nlimits:\n  max: {max}\n");
+    node.publish(&key("secrets.yaml"), "db.password: Zx9marker1\n").await.acknowledged();
     node.publish(&key("app.yaml"), &app_yaml(3)).await.acknowledged();
     fixture.write("about.toml", "[unmanaged]\npatterns = [\"*/*/secrets.yaml\"]\n");
     let exported = fixture.cli("config export TREE -n public").await;
@@ -238,8 +237,5 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     fixture.cli("config export TREE -n public").await;
     fixture.commit().await;
     let history = fixture.git("log --patch").await;
-    assert!(
-        history.contains("${secrets.db-password}") && !history.contains("Zx9marker"),
-        "{history}"
-    );
+    assert!(history.contains("${db.password}") && !history.contains("Zx9marker"), "{history}");
 }

@@ -168,3 +168,40 @@ async fn export_to_directory_warns_once_about_secrets() {
     workspace.publish("prod/QUORATE/secrets.json", r#"{"keys": ["door"]}"#).await;
     assert_contains(&workspace.ok("config export ~/tree").await, "secrets to 3 files");
 }
+
+#[tokio::test]
+async fn mistyped_or_misplaced_patterns_are_rejected() {
+    let workspace = start().await;
+    for about in [ABOUT.replace("unmanaged", "unmanged"), ABOUT.replace("[unmanaged]\n", "")] {
+        workspace.write("tree/about.toml", about);
+        let error = workspace.fails("apply --prune -n prod -g G -f ~/tree/prod/G").await;
+        assert_contains(&error, "about.toml");
+    }
+    workspace.delete("tree/about.toml");
+    workspace.write("tree/prod/G/about.toml", ABOUT);
+    assert_contains(&workspace.fails("apply --prune -f ~/tree").await, "at the top of the tree");
+    // An application's own file with that name is a configuration.
+    workspace.write("tree/prod/G/about.toml", "name = 'shop'");
+    workspace.ok("apply -f ~/tree").await;
+    workspace.assert_content("prod/G/about.toml", Some("name = 'shop'")).await;
+}
+
+#[tokio::test]
+async fn export_into_part_of_tree_skips_unmanaged_configs() {
+    let workspace = start().await;
+    assert_contains(&workspace.ok("config export ~/tree/prod -n prod").await, "skipped 2");
+    assert!(!workspace.path("tree/prod").join(SECRETS).exists());
+}
+
+#[tokio::test]
+async fn abort_spares_rollout_that_changes_unmanaged_config() {
+    let workspace = start().await;
+    workspace.ok("apply -f ~/tree").await;
+    workspace.write("rotation/prod/G/app.yaml", "a: 2");
+    workspace.write(&format!("rotation/{SECRETS}"), "password: rotated");
+    workspace.ok(&format!("apply -f ~/rotation --rollout {HELD}")).await;
+    workspace.wait_for_start(1).await;
+    let output = workspace.run("apply -f ~/tree --abort-rollouts").await;
+    assert_contains(&output.expect_failure(), "lists as unmanaged");
+    assert!(workspace.is_open(1).await);
+}

@@ -72,6 +72,14 @@ impl OpenRollouts {
         rows.map(|row| ResourceName::from(&row.name)).collect()
     }
 
+    /// Returns the first change to a configuration that passes a test.
+    pub(in crate::cli) fn find(
+        &self,
+        test: impl Fn(&ResourceName, u64) -> bool,
+    ) -> Option<&OpenChangeRow> {
+        self.rows.iter().find(|row| test(&ResourceName::from(&row.name), row.rollout))
+    }
+
     pub(super) fn first_change_of(&self, id: u64) -> Option<&OpenChangeRow> {
         self.rows.iter().find(|row| row.rollout == id)
     }

@@ -193,12 +193,25 @@ impl ConfigUpload {
             // Such an import does not determine the content of existing configurations.
             ApplyMode::Import { overwrite: false, .. } => return Ok(OpenRollouts::default()),
         };
-        let open = OpenRollouts::load(ctx).await?;
-        Ok(open.within(|name, operation| {
+        let all = OpenRollouts::load(ctx).await?;
+        let open = all.clone().within(|name, operation| {
             let is_determined = operation != PlannedOperation::Update || !self.only_creates(name);
             input.configs.contains_key(name) && is_determined
                 || prune && self.is_prunable(input, name)
-        }))
+        });
+        // An abort undoes all changes of its rollout, such as that of a password.
+        let ids = open.ids();
+        let unmanaged = all.find(|name, id| ids.contains(&id) && input.unmanaged.contains(name));
+        if let Some(row) = unmanaged.filter(|_| self.rollout.abort_rollouts) {
+            bail!(
+                "rollout {} also changes {}, which about.toml lists as unmanaged. Nothing was \
+                 changed. Wait for the rollout to end, or abort all of it with `{}`",
+                row.rollout,
+                ResourceName::from(&row.name),
+                ctx.command(&format!("rollout abort {}", row.rollout))
+            );
+        }
+        Ok(open)
     }
 
     /// Returns whether a file only creates its configuration, whose content then belongs to Dubbo.

@@ -133,8 +133,8 @@ impl BaseCheck<'_> {
         };
         bail!(
             "the server's version of {} matches neither the files nor --base {}:\n  {}\n{outcome}. \
-             To keep the server's version, commit it: `quorate config export` writes it, and a \
-             deleted configuration needs its file deleted. To overwrite it, omit --base",
+             To keep the server's version, export it to another directory, and commit only these \
+             files, or their deletion. To overwrite it, omit --base",
             pluralize(conflicts.len(), "configuration"),
             self.base.path.display(),
             lines.join("\n  ")

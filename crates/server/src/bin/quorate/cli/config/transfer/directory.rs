@@ -454,6 +454,15 @@ impl Folder<'_> {
             return input.unmanaged_files.push(name);
         }
         match entry.text(self.encoding) {
+            Ok(content)
+                if name.name.eq_ignore_ascii_case(METADATA_FILE) && has_patterns(&content) =>
+            {
+                input.invalid.push(format!(
+                    "{}: its unmanaged patterns would be ignored; move them to the {METADATA_FILE} \
+                     at the top of the tree",
+                    entry.source()
+                ));
+            }
             Ok(content) => {
                 input
                     .configs
@@ -462,6 +471,10 @@ impl Folder<'_> {
             Err(error) => input.invalid.push(format!("{error:#}")),
         }
     }
+}
+
+fn has_patterns(text: &str) -> bool {
+    toml::from_str::<MetadataFile>(text).is_ok_and(|file| !file.unmanaged().is_empty())
 }
 
 fn file_name(path: &Path) -> Result<String> {

@@ -23,6 +23,7 @@ use super::args::ExportArgs;
 use super::directory::Folder;
 use super::file_names::can_be_file;
 use super::import_formats::{MAX_FILE_BYTES, has_extension};
+use super::unmanaged::UnmanagedConfigs;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
@@ -144,6 +145,7 @@ async fn write_tree(
 ) -> Result<usize> {
     let metadata_path = MetadataFile::path_in(root)?;
     let original = MetadataFile::read(&metadata_path)?;
+    let patterns = UnmanagedConfigs::above(root)?.and(&original);
     let mut metadata_file = original.clone();
     let mut with_secrets = Vec::new();
     // Track the written files by inode, because two names can refer to one file, for example on a
@@ -151,7 +153,7 @@ async fn write_tree(
     let mut written = BTreeMap::new();
     let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
     for name in names {
-        if original.unmanaged().iter().any(|pattern| pattern.matches(name.parts())) {
+        if patterns.contains(name) {
             unmanaged.push(name.to_string());
             continue;
         }

@@ -64,6 +64,16 @@ impl UnmanagedConfigs {
         Ok(found)
     }
 
+    /// Reads the patterns of the trees in which a directory would be a namespace's or a group's.
+    ///
+    /// # Errors
+    /// As [`Self::enclosing`].
+    pub(super) fn above(directory: &Path) -> Result<Self> {
+        let mut found = Self::enclosing(directory, TreeLevel::Namespace, None)?;
+        found.0.extend(Self::enclosing(directory, TreeLevel::Group, None)?.0);
+        Ok(found)
+    }
+
     /// Adds the patterns of the input's own `about.toml`.
     pub(super) fn and(mut self, own: &MetadataFile) -> Self {
         self.push(own.unmanaged().to_vec(), Vec::new());
@@ -97,13 +107,22 @@ fn spellings(path: &Path) -> BTreeSet<PathBuf> {
     written.into_iter().chain(fs::canonicalize(path).ok()).collect()
 }
 
+/// Returns whether the text of an `about.toml` is meant to have patterns. Either word suffices, so
+/// that a typing error in the other one is reported instead of ignored.
+fn declares_patterns(text: &str) -> bool {
+    let is_field =
+        |line: &str| line.split_once('=').is_some_and(|(key, _)| key.trim() == "patterns");
+    let text = text.trim_start_matches('\u{feff}').to_lowercase();
+    text.contains(UNMANAGED_SECTION) || text.lines().any(is_field)
+}
+
 fn read_patterns(directory: &Path, encoding: Option<&str>) -> Result<Vec<ResourceNamePattern>> {
     let mut patterns = Vec::new();
     for path in MetadataFile::find(directory) {
         let label = path.display();
         let bytes = fs::read(&path).with_context(|| format!("cannot read {label}"))?;
         // Other tools have an `about.toml` too. The zero bytes are those of UTF-16.
-        if String::from_utf8_lossy(&bytes).replace('\0', "").contains(UNMANAGED_SECTION) {
+        if declares_patterns(&String::from_utf8_lossy(&bytes).replace('\0', "")) {
             let text = text_file::decode_one_of_many(&bytes, encoding);
             let file = text.and_then(|text| Ok(toml::from_str::<MetadataFile>(&text)?));
             patterns

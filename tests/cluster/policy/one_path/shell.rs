@@ -1,7 +1,13 @@
 //! A user's shell, which runs command lines as they are typed or pasted.
 
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::process::Stdio;
+
+use rustix::fs::{Mode, OFlags};
+use rustix::io::{Errno, FdFlags};
+use rustix::pty::{self, OpenptFlags};
 
 use crate::harness::{CommandOutput, QUORATE, clear_quorate_env};
 
@@ -22,6 +28,10 @@ pub(super) struct Run {
 impl Shell<'_> {
     /// Runs a line in `sh`, with the binary under test in `PATH`.
     pub(super) async fn run(&self, line: &str) -> Run {
+        self.run_with_stderr(line, Stdio::piped()).await
+    }
+
+    async fn run_with_stderr(&self, line: &str, stderr: Stdio) -> Run {
         let binaries = Path::new(QUORATE).parent().unwrap().display();
         let mut command = tokio::process::Command::new("sh");
         clear_quorate_env(command.as_std_mut());
@@ -29,7 +39,8 @@ impl Shell<'_> {
         command.env("XDG_CONFIG_HOME", self.directory).env_remove("VISUAL");
         command.envs(self.variables.iter().cloned()).current_dir(self.directory);
         command.args(["-c", line]).stdin(Stdio::null()).kill_on_drop(true);
-        let output = command.output().await.expect("sh starts");
+        let child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("sh starts");
+        let output = child.wait_with_output().await.unwrap();
         let output = CommandOutput {
             success: output.status.success(),
             code: output.status.code(),
@@ -42,14 +53,33 @@ impl Shell<'_> {
     /// Runs a line whose standard error is a terminal. The standard input is not, so the command
     /// asks for no confirmation.
     pub(super) async fn run_on_terminal(&self, line: &str) -> Run {
-        let script = format!("exec </dev/null >stdout\n{line}\n");
-        std::fs::write(self.directory.join("script"), script).unwrap();
-        let mut output = self.run("SHELL=/bin/sh script -qec 'sh script' /dev/null").await.output;
-        assert_eq!(output.stderr, "", "script from util-linux has failed");
-        output.stderr = output.stdout.replace("\r\n", "\n");
-        output.stdout = std::fs::read_to_string(self.directory.join("stdout")).unwrap();
-        Run { line: line.to_owned(), output }
+        let (master, terminal) = open_terminal();
+        let screen = tokio::task::spawn_blocking(move || read_until_hangup(master));
+        let mut run = self.run_with_stderr(line, terminal.into()).await;
+        run.output.stderr = screen.await.unwrap().replace("\r\n", "\n");
+        run
     }
+}
+
+/// Opens a pseudo-terminal. Returns its master, and the terminal for a command.
+fn open_terminal() -> (File, File) {
+    let master = pty::openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    rustix::io::fcntl_setfd(&master, FdFlags::CLOEXEC).unwrap();
+    pty::grantpt(&master).unwrap();
+    pty::unlockpt(&master).unwrap();
+    let path = pty::ptsname(&master, Vec::new()).unwrap();
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let terminal = rustix::fs::open(path, flags, Mode::empty()).unwrap();
+    (master.into(), terminal.into())
+}
+
+fn read_until_hangup(mut master: File) -> String {
+    let mut bytes = Vec::new();
+    if let Err(error) = master.read_to_end(&mut bytes) {
+        // Linux reports a closed terminal as an I/O error.
+        assert_eq!(Errno::from_io_error(&error), Some(Errno::IO), "{error}");
+    }
+    String::from_utf8(bytes).unwrap()
 }
 
 impl Run {

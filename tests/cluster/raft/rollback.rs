@@ -118,12 +118,13 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         for earlier in 0..=stage {
             assert_stage_data(&auth, earlier).await;
         }
-        // An upgrade keeps the on-disk store. Releases up to 0.6 cannot read row files, so the
-        // rollback moves it aside, once.
+        // An upgrade keeps the on-disk store. The rollback to a release that cannot read row files
+        // moves it aside, once.
+        let is_moved_aside = stage > 0 && !old_release_reads_row_files().await;
         for node in auth.cluster.nodes() {
             let is_rejected =
                 |number| node.data_dir().join(format!("sled/store.bad.{number}")).exists();
-            assert_eq!([1, 2].map(is_rejected), [stage > 0, false], "{}", node.log());
+            assert_eq!([1, 2].map(is_rejected), [is_moved_aside, false], "{}", node.log());
         }
     }
     let history = writers.stop().await;
@@ -132,6 +133,15 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         history.check(&client).await;
     }
     auth
+}
+
+/// Returns whether the earlier release is 0.7.0 or later.
+async fn old_release_reads_row_files() -> bool {
+    let output = tokio::process::Command::new(old_binary()).arg("--version").output().await;
+    let text = String::from_utf8(output.unwrap().stdout).unwrap();
+    let version = text.split_whitespace().nth(1).expect("a version after the name");
+    let numbers: Vec<u32> = version.split('.').take(2).map(|it| it.parse().unwrap()).collect();
+    numbers[..] >= [0, 7][..]
 }
 
 /// The configs of one stage fill more than one log segment.

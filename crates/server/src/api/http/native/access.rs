@@ -18,7 +18,7 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 use serde::Serialize;
 
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, malformed, missing};
@@ -108,7 +108,10 @@ pub(crate) async fn preview(request: NativeRequest) -> NativeResult<Json<Affecte
         AccessChange::Revoke { role, resource, action } => {
             AccessWithdrawal::Revoke { role, permission: Permission { resource, action } }
         }
-        _ => return Err(bad_request(NOT_A_WITHDRAWAL)),
+        _ => {
+            let code = ApiErrorCode::InvalidRequest;
+            return Err(request.coded_page(StatusCode::BAD_REQUEST, code, NOT_A_WITHDRAWAL));
+        }
     };
     let affected = withdrawal.affected_rollouts(&request.app.node, request.caller().clone()).await;
     affected.map(|body| ok(&body)).map_err(|error| change_error(&request, error))

@@ -4,7 +4,8 @@ use crate::api::http::native::pipeline::parameters::encode_cursor;
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::search::{MatchList, SearchMatch, SearchText};
-use crate::domain::config::content_search::{self, LineMatch, LineQuery, MatchedLine, Needle};
+use crate::domain::config::content_search::matching::{MatchedLine, Needle};
+use crate::domain::config::content_search::{self, LineMatch, LineQuery};
 use crate::domain::config::masking::RevealAuditor;
 
 /// Default and maximum number of matches per response. `LINE_LIMITS` is the default and maximum

@@ -5,6 +5,7 @@
 //! - [`ai`]: permissions on MCP servers, agents and their endpoints.
 //! - [`masked_read`]: the permission to read configs with their secrets masked.
 //! - [`reviewer`]: the two-person rule.
+//! - [`scope`]: whether a caller may read every config of a namespace or group.
 
 mod account;
 pub(super) mod ai;
@@ -12,3 +13,4 @@ pub(super) mod authorized;
 pub(super) mod caller;
 pub(super) mod masked_read;
 pub(crate) mod reviewer;
+mod scope;

@@ -4,6 +4,7 @@ mod credentials;
 mod diagnosis;
 mod facts;
 mod fixture;
+mod known_clients;
 mod large_content;
 mod reach;
 mod revocation;

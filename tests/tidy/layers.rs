@@ -44,6 +44,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "domain::ai",
             "domain::applications::clients",
             "domain::applications::held_version",
+            "domain::applications::known_clients",
             "domain::applications::reach",
             "domain::applications::received_keys",
             "domain::config::redelivery",

@@ -6,28 +6,33 @@ use super::fixture::SdkConnection;
 use crate::auth::fixture::{AuthCluster, admin_command, admin_ok};
 use crate::harness::{READY_TIMEOUT, on_terminal, wait_until, wait_until_eq};
 
-const SHARED: &str = "dev/G/shared.yaml";
-const ORDERS: &str = "dev/G/orders.properties";
-const SHARED_TEXT: &str = "db:\n  password: first-secret\n  pool:\n    max-size: 10\n";
-const ORDERS_TEXT: &str = "db.pool.maxSize=40\nport=1\n";
+pub(super) const SHARED: &str = "dev/G/shared.yaml";
+pub(super) const ORDERS: &str = "dev/G/orders.properties";
+pub(super) const SHARED_TEXT: &str = "db:\n  password: first-secret\n  pool:\n    max-size: 10\n";
+pub(super) const ORDERS_TEXT: &str = "db.pool.maxSize=40\nport=1\n";
 
-fn draft(name: &str, content: &str) -> Value {
+pub(super) fn draft(name: &str, content: &str) -> Value {
     let parts: Vec<_> = name.split('/').collect();
     json!({"namespace": parts[0], "group": parts[1], "dataId": parts[2], "content": content})
 }
 
-async fn post(auth: &AuthCluster, token: &str, route: &str, body: &Value) -> (u16, Value) {
+pub(super) async fn post(
+    auth: &AuthCluster,
+    token: &str,
+    route: &str,
+    body: &Value,
+) -> (u16, Value) {
     let path = format!("/quorate/v1/{route}?accessToken={token}");
     let response = auth.cluster.client(0).post_json(&path, &body.to_string()).await.unwrap();
     (response.status, serde_json::from_slice(&response.body).unwrap())
 }
 
-async fn publish(auth: &AuthCluster, name: &str, content: &str) -> u64 {
+pub(super) async fn publish(auth: &AuthCluster, name: &str, content: &str) -> u64 {
     let body = json!({"changes": [{"publish": draft(name, content)}]});
     post(auth, auth.token("nacos"), "changes", &body).await.1["revision"].as_u64().unwrap()
 }
 
-async fn connect(auth: &AuthCluster, host: u8, name: &str) -> SdkConnection {
+pub(super) async fn connect(auth: &AuthCluster, host: u8, name: &str) -> SdkConnection {
     let node = auth.cluster.nodes().last().unwrap();
     SdkConnection::open(node, &format!("127.0.4.{host}"), name, auth.token("nacos")).await
 }
@@ -42,7 +47,7 @@ async fn reach(auth: &AuthCluster, token: &str, request: Value) -> Value {
     .await
 }
 
-async fn keys(auth: &AuthCluster, token: &str, query: &str) -> Value {
+pub(super) async fn keys(auth: &AuthCluster, token: &str, query: &str) -> Value {
     let path = format!("/quorate/v1/clients/keys?accessToken={token}&client={query}");
     wait_until("the keys from all nodes", READY_TIMEOUT, async || {
         let response = auth.cluster.client(0).get_path(&path).await.unwrap();
@@ -91,7 +96,7 @@ async fn dry_run_names_readers_without_listener_and_other_definitions() {
     let defined = format!("orders also gets db.pool.max-size from {ORDERS} as db.pool.maxSize");
     let set = format!("config set {SHARED} db.pool.max-size=50");
     expect_notes(&auth, &format!("{set} --dry-run"), &[&unheard, &defined]).await;
-    expect_notes(&auth, &format!("config listeners {SHARED}"), &[&unheard]).await;
+    expect_notes(&auth, &format!("config listeners {SHARED}"), &[]).await;
     assert_eq!(notes(&auth, &set).await, [""; 0], "a script that does not wait gets no notes");
     // The rollback restores the content that payments still has.
     expect_notes(&auth, &format!("config rollback {SHARED} --dry-run"), &[&defined]).await;
@@ -102,7 +107,8 @@ async fn dry_run_names_readers_without_listener_and_other_definitions() {
         more.last_mut().unwrap().read(SHARED).await;
     }
     let lines = wait_until("the notes", READY_TIMEOUT, async || {
-        Some(notes(&auth, &format!("config listeners {SHARED}")).await).filter(|it| it.len() > 1)
+        let lines = notes(&auth, &format!("config set {SHARED} db.password=x --dry-run")).await;
+        Some(lines).filter(|it| it.len() > 1)
     })
     .await;
     assert!(lines.len() == 5 && lines[4].starts_with("2 more applications"), "{lines:#?}");
@@ -320,6 +326,6 @@ async fn notes_say_that_paused_node_is_missing() {
     auth.cluster.nodes()[1].signal("STOP");
     let gap =
         "the check for applications that are not reached is incomplete: a node did not respond";
-    expect_notes(&auth, &format!("config listeners {SHARED}"), &[&holds("payments", first), gap])
-        .await;
+    let set = format!("config set {SHARED} db.password=x --dry-run");
+    expect_notes(&auth, &set, &[&holds("payments", first), gap]).await;
 }

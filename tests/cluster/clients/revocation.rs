@@ -7,6 +7,7 @@ use super::fixture::SdkConnection;
 use crate::auth::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, log_in};
 use crate::harness::{
     Cluster, Key, Options, READY_TIMEOUT, StagedChange, clear_quorate_env, on_terminal, wait_until,
+    wait_until_eq,
 };
 use crate::raft::upgrade::old_binary;
 
@@ -138,6 +139,48 @@ async fn check_explanation(change: &[&str]) {
     let password = admin_ok(&auth.cluster, &["user", "password", "dev", "--generate"]).await;
     let _orders = start_orders(&auth, 0, "127.0.5.1", password.trim()).await;
     wait_for_output(&auth, &["doctor"], "No problems found").await;
+}
+
+/// Connects as an SDK does after its credential has stopped working. Returns the connection.
+async fn retry_without_credential(auth: &AuthCluster, address: &str, name: &str) -> SdkConnection {
+    let mut client = SdkConnection::open(&auth.cluster.nodes()[0], address, name, "").await;
+    for config in ["dev/g/a", "dev/g/b", "dev/g/c"] {
+        client.read(config).await;
+    }
+    client
+}
+
+#[tokio::test]
+async fn doctor_reports_invalid_credential_once_with_its_clients() {
+    let auth = AuthCluster::start(1).await;
+    let node = &auth.cluster.nodes()[0];
+    let mut tasks = JoinSet::new();
+    for address in ["127.0.0.1", "127.0.5.2"] {
+        let mut orders = SdkConnection::open(node, address, "orders", auth.token("dev")).await;
+        orders.listen(&["dev/g/a"]).await;
+        tasks.spawn(orders.stay_connected());
+    }
+    admin_ok(&auth.cluster, &["user", "password", "dev", "--generate"]).await;
+    tasks.join_all().await;
+    let _first = retry_without_credential(&auth, "127.0.0.1", "orders").await;
+    let _second = retry_without_credential(&auth, "127.0.5.2", "orders").await;
+    let form = format!("username=dev&password={PASSWORD}");
+    let headers = [("User-Agent", "Java/17")];
+    let login = auth.cluster.client(0).post_form("/nacos/v1/auth/login", &headers, &form).await;
+    assert_eq!(login.unwrap().status, 403);
+    let problems = async || {
+        let report = get(&auth, "problems").await;
+        let all = report["problems"].as_array().unwrap().iter();
+        all.map(|it| json!([it["code"], it["subject"]["clients"]])).collect::<Value>()
+    };
+    wait_until_eq(json!([["client_login_failed", 2]]), problems).await;
+
+    // Neither another application at that address nor a user without a permission is a retry.
+    let _other = retry_without_credential(&auth, "127.0.0.1", "billing").await;
+    let mut denied = SdkConnection::open(node, "127.0.5.2", "orders", auth.token("one")).await;
+    denied.read("prod/g/x").await;
+    let expected = json!([["client_login_failed", 2], ["client_denied", 1], ["client_denied", 1]]);
+    wait_until_eq(expected, problems).await;
 }
 
 #[tokio::test]

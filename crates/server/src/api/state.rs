@@ -20,6 +20,7 @@ use crate::auth::{self, Auth, AuthState};
 use crate::domain::access::transaction::AccessTransaction;
 use crate::domain::ai::registry::AiRegistry;
 use crate::domain::applications::model::activity::ClientActivity;
+use crate::domain::applications::model::survey::SURVEY_QUEUE;
 use crate::domain::applications::usage::{ReadSource, Usage};
 use crate::domain::cluster::traffic_history::TrafficSeries;
 use crate::domain::config::client_read::ConfigReader;
@@ -283,6 +284,7 @@ impl App {
             .chain(&listeners.polls)
             .chain(budgets.map(Budget::pool))
             .chain([&self.searches, &self.service_lists, &*WRITE_QUEUE].map(FairQueue::pool))
+            .chain([SURVEY_QUEUE.pool()])
             .chain(WORK_QUEUE.pools())
             .cloned()
             .collect()

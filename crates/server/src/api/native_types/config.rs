@@ -1,14 +1,17 @@
 //! The responses of the native routes for configs, their history and events.
 
+use std::collections::BTreeSet;
+
 use quorate_core::key::GroupKey;
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
 use crate::domain::applications::clients::ItemSuggestion;
+use crate::domain::applications::known_clients::{KnownClients, ListenerFacts};
+use crate::domain::applications::reach::notes::HoldingGap;
 use crate::domain::applications::usage::observation::Observation;
 use crate::domain::config::key_history::{OldestChange, TouchedKeys};
 use crate::domain::config::kind::ConfigKind;
-use crate::domain::config::listener_clients::ListenerFacts;
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
@@ -276,6 +279,13 @@ pub struct ConfigListenerPage {
     /// Whether the list was truncated.
     pub(crate) is_cut: bool,
     pub clients: Vec<ConfigListenerRow>,
+    /// All known running clients, whether they listen or not. Present with all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known: Option<KnownClients>,
+    /// The reasons why names, gray releases or clients that do not listen may be missing. Omitted if
+    /// there are none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete: BTreeSet<HoldingGap>,
     /// Whether the config does not exist, not even as a gray release.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_missing: bool,

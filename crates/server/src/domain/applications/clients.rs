@@ -2,26 +2,28 @@
 //!
 //! [`grouping`] turns the model's processes into [`row`]s, which a [`filter`] selects. [`diagnosis`]
 //! checks their items, with [`suggest`] and [`changes`], and [`logins`] adds the clients that did
-//! not get past their login. [`credentials`] finds the passwords and tokens that expire.
+//! not get past their login. [`credentials`] finds the passwords and tokens that expire. [`causes`]
+//! sums up the findings, and [`held_items`] completes the configs of selected clients.
 
+mod causes;
 mod changes;
 mod credentials;
 mod diagnosis;
 mod filter;
 mod grouping;
+mod held_items;
 mod logins;
 mod row;
 mod suggest;
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+pub(crate) use self::causes::{ClientCause, ClientExample, ClientFindings, CredentialClients};
+use self::causes::{group_by_cause, group_by_credential, is_own_problem};
 use self::changes::HarmfulChanges;
 use self::credentials::CredentialIndex;
 pub use self::credentials::ExpiringCredential;
@@ -32,19 +34,18 @@ pub use self::row::{ClientItem, ClientRow, ProcessEnd};
 use self::suggest::Suggester;
 pub(crate) use self::suggest::closest_match;
 pub use super::finding::ClientFinding;
+use super::item::ClientItemKind;
 pub(crate) use super::item::{ItemName, ItemSuggestion};
 pub use super::item::{ItemRelation, ItemStatus};
-use super::{model, sdk};
+use super::model;
+use super::model::holdings::{self, Holder, HolderSurvey, RunningClients};
+use super::model::report::NodeClients;
+use super::model::survey::{ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
 use crate::domain::operation::peer_query::ClientScope;
 
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CAUSES: usize = 100;
-const MAX_EXAMPLES: usize = 3;
-
-/// Limits the queries that hold the reports of all nodes in memory.
-static QUERIES: Semaphore = Semaphore::const_new(4);
 
 /// A page of clients, those with problems first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -61,6 +62,9 @@ pub struct ClientPage {
     pub silent_nodes: usize,
     /// Whether a limit left out clients or suggestions.
     pub is_cut: bool,
+    /// Further reasons why clients or their configs may be missing. Omitted if there are none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete: BTreeSet<HoldingGap>,
     /// Number of matching clients with each SDK version.
     pub sdks: BTreeMap<String, usize>,
     /// All matching clients by name, those with problems first. Present with summary.
@@ -68,81 +72,75 @@ pub struct ClientPage {
     pub applications: Option<Vec<ApplicationRow>>,
 }
 
-/// The problems of all clients, the most widespread first.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ClientFindings {
-    pub(crate) causes: Vec<ClientCause>,
-    /// The earliest expiry first.
-    pub(crate) credentials: Vec<CredentialClients>,
-    pub(crate) silent_nodes: usize,
-    pub(crate) is_cut: bool,
-}
-
-/// A credential that expires soon, and the connected clients that use it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-pub(crate) struct CredentialClients {
-    pub(crate) credential: ExpiringCredential,
-    pub(crate) clients: usize,
-    pub(crate) examples: Vec<ClientExample>,
-}
-
-/// A problem, and the clients that have it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-pub(crate) struct ClientCause {
-    pub(crate) finding: ClientFinding,
-    pub(crate) clients: usize,
-    pub(crate) examples: Vec<ClientExample>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(crate) struct ClientExample {
-    pub(crate) id: String,
-    pub(crate) application: String,
-    pub(crate) address: String,
-}
-
 /// Returns a page of the matching clients. The rows have their items if `filter.client` is set.
-pub(crate) async fn list(node: &Node, viewer: &Caller, filter: ClientFilter) -> ClientPage {
-    let address_hash = filter.address_hash();
-    // An application name can look like an ID or an address.
-    let may_be_name = address_hash.is_some() && !filter.client.is_empty();
-    let page = list_at(node, viewer, filter.clone(), address_hash).await;
-    if page.total == 0 && may_be_name { list_at(node, viewer, filter, None).await } else { page }
-}
-
-async fn list_at(
+pub(crate) async fn list(
     node: &Node,
     viewer: &Caller,
     filter: ClientFilter,
-    address_hash: Option<String>,
-) -> ClientPage {
-    let paginate = move |mut groups: Vec<ClientGroup>| {
-        groups.retain(|group| filter.matches(group));
-        let with_problems = groups.iter().filter(|group| group.has_problems()).count();
-        let mut sdks = BTreeMap::new();
-        for sdk in groups.iter().map(ClientGroup::sdk).filter(|it| !it.is_empty()) {
-            *sdks.entry(sdk).or_default() += 1;
-        }
-        let applications = filter.has_summary.then(|| applications(&groups));
-        let row = if filter.client.is_empty() { ClientGroup::row } else { ClientGroup::detail };
-        let ListSlice { total, items, next } = ListSlice::select(groups, filter.skip, filter.limit);
-        let (clients, next) = (items.iter().map(row).collect(), next.map(|it| it.to_string()));
-        ClientPage {
-            total,
-            with_problems,
-            clients,
-            next,
-            sdks,
-            applications,
-            ..ClientPage::default()
-        }
+) -> Result<ClientPage, SurveyFailure> {
+    let Surveyed { summary, silent_nodes, is_cut, gaps } =
+        search(node, viewer, filter, |filter, _, groups, _| paginate(filter, groups)).await?;
+    // Release 0.7.0 knows only `isCut`, and must not take an empty page for a complete one.
+    let is_cut = is_cut || gaps.contains(&HoldingGap::Overloaded);
+    Ok(ClientPage { silent_nodes, is_cut, incomplete: gaps, ..summary.unwrap_or_default() })
+}
+
+/// Returns the running processes of the matching clients. `filter.client` must be set.
+pub(crate) async fn find_holders(
+    node: &Node,
+    viewer: &Caller,
+    filter: ClientFilter,
+) -> Result<HolderSurvey, SurveyFailure> {
+    let found = search(node, viewer, filter, |_, viewer, groups, holders| {
+        let ids: BTreeSet<_> = groups.into_iter().map(|it| it.id).collect();
+        holdings::group(holders.iter().filter(|it| ids.contains(&it.process.client_id())), viewer)
+    });
+    let Surveyed { summary, silent_nodes, mut gaps, .. } = found.await?;
+    gaps.extend((silent_nodes > 0).then_some(HoldingGap::NoResponse));
+    Ok(HolderSurvey { groups: summary.unwrap_or_default(), gaps })
+}
+
+/// Summarizes the matching clients.
+async fn search<T: Send + 'static>(
+    node: &Node,
+    viewer: &Caller,
+    filter: ClientFilter,
+    summarize: fn(&ClientFilter, &Caller, Vec<ClientGroup>, &[Holder<'_>]) -> T,
+) -> Result<Surveyed<T>, SurveyFailure> {
+    let search_at = async |address_hash| {
+        let own_filter = filter.clone();
+        let own_viewer = viewer.clone();
+        let select = move |mut groups: Vec<ClientGroup>, holders: &[Holder<'_>]| {
+            groups.retain(|group| own_filter.matches(group));
+            let is_found = !groups.is_empty();
+            (summarize(&own_filter, &own_viewer, groups, holders), is_found)
+        };
+        survey(node, viewer, SurveyScope { address_hash, client: filter.client.clone() }, select)
+            .await
     };
-    let Surveyed { summary, silent_nodes, is_cut } =
-        survey(node, viewer, address_hash, paginate).await;
-    ClientPage { silent_nodes, is_cut, ..summary }
+    let address_hash = filter.address_hash();
+    // An application name can look like an ID or an address.
+    let may_be_name = address_hash.is_some() && !filter.client.is_empty();
+    let mut found = search_at(address_hash).await?;
+    if may_be_name && matches!(found.summary, Some((_, false))) {
+        found = search_at(None).await?;
+    }
+    let Surveyed { summary, silent_nodes, is_cut, gaps } = found;
+    Ok(Surveyed { summary: summary.map(|(summary, _)| summary), silent_nodes, is_cut, gaps })
+}
+
+fn paginate(filter: &ClientFilter, groups: Vec<ClientGroup>) -> ClientPage {
+    let with_problems = groups.iter().filter(|group| group.has_problems()).count();
+    let mut sdks = BTreeMap::new();
+    for sdk in groups.iter().map(ClientGroup::sdk).filter(|it| !it.is_empty()) {
+        *sdks.entry(sdk).or_default() += 1;
+    }
+    let applications = filter.has_summary.then(|| applications(&groups));
+    let row = if filter.client.is_empty() { ClientGroup::row } else { ClientGroup::detail };
+    let ListSlice { total, items, next } = ListSlice::select(groups, filter.skip, filter.limit);
+    let clients = items.iter().map(row).collect();
+    let next = next.map(|it| it.to_string());
+    ClientPage { total, with_problems, clients, next, sdks, applications, ..ClientPage::default() }
 }
 
 /// Sums up the clients by name, the applications with problems first.
@@ -171,122 +169,100 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
     all
 }
 
-/// Returns whether a finding belongs in the list of problems. A service that is down does not,
-/// because it is not a problem of its callers.
-fn is_own_problem(group: &ClientGroup, finding: &ClientFinding) -> bool {
-    !matches!(finding, ClientFinding::Down { .. }) && !is_stray_denial(group, finding)
-}
-
 /// Returns the clients' own problems that the viewer may see.
 pub(crate) async fn findings(
     node: &Node,
     viewer: &Caller,
     namespace: Option<&str>,
-) -> ClientFindings {
+) -> Result<ClientFindings, SurveyFailure> {
     let namespace = namespace.map(str::to_owned);
-    let summarize = move |mut groups: Vec<ClientGroup>| {
+    let summarize = move |mut groups: Vec<ClientGroup>, _: &[Holder<'_>]| {
         groups.retain(|it| namespace.as_ref().is_none_or(|id| filter::belongs_to(it, id)));
         (group_by_cause(&groups), group_by_credential(&groups))
     };
-    let Surveyed { summary: (mut causes, credentials), silent_nodes, is_cut } =
-        survey(node, viewer, None, summarize).await;
+    let Surveyed { summary, silent_nodes, is_cut, .. } =
+        survey(node, viewer, SurveyScope::default(), summarize).await?;
+    let is_overloaded = summary.is_none();
+    let (mut causes, credentials) = summary.unwrap_or_default();
     let is_cut = is_cut || causes.len() > MAX_CAUSES;
     causes.truncate(MAX_CAUSES);
-    ClientFindings { causes, credentials, silent_nodes, is_cut }
+    Ok(ClientFindings { causes, credentials, silent_nodes, is_cut, is_overloaded })
 }
 
-fn example(group: &ClientGroup) -> ClientExample {
-    ClientExample {
-        id: group.id.clone(),
-        application: group.name.clone(),
-        address: group.identity.address.clone(),
-    }
-}
-
-fn group_by_credential(groups: &[ClientGroup]) -> Vec<CredentialClients> {
-    let mut affected = BTreeMap::<&ExpiringCredential, Vec<&ClientGroup>>::new();
-    for group in groups {
-        for credential in group.credentials.iter().filter(|it| it.expires_soon) {
-            affected.entry(credential).or_default().push(group);
-        }
-    }
-    let all = affected.into_iter().map(|(credential, groups)| CredentialClients {
-        credential: credential.clone(),
-        clients: groups.len(),
-        examples: groups.into_iter().take(MAX_EXAMPLES).map(example).collect(),
-    });
-    all.collect()
-}
-
-fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
-    let mut affected = BTreeMap::<&ClientFinding, Vec<&ClientGroup>>::new();
-    for group in groups {
-        for finding in group.findings().into_iter().filter(|it| is_own_problem(group, it)) {
-            affected.entry(finding).or_default().push(group);
-        }
-    }
-    let causes = affected.into_iter().map(|(finding, groups)| ClientCause {
-        finding: finding.clone(),
-        clients: groups.len(),
-        examples: groups.into_iter().take(MAX_EXAMPLES).map(example).collect(),
-    });
-    let mut causes: Vec<_> = causes.collect();
-    causes.sort_by_key(|cause| Reverse(cause.clients));
-    causes
-}
-
-/// Returns whether a finding comes from an anonymous request of curl or wget that was denied. Such a
-/// finding can also be a wrong namespace.
-fn is_stray_denial(group: &ClientGroup, finding: &ClientFinding) -> bool {
-    let mut denied = group.items.iter().filter(|it| it.status == ItemStatus::Denied);
-    group.identity.user.is_empty()
-        && sdk::is_curl_or_wget(&group.identity.sdk)
-        && denied.any(|it| it.finding.as_deref() == Some(finding))
+#[derive(Default)]
+struct SurveyScope {
+    /// Selects the only address that the nodes report.
+    address_hash: Option<String>,
+    /// The [`ClientFilter::client`] whose holdings are needed, or empty.
+    client: String,
 }
 
 struct Surveyed<T> {
-    summary: T,
+    /// `None` if the node is overloaded.
+    summary: Option<T>,
     silent_nodes: usize,
     is_cut: bool,
+    gaps: BTreeSet<HoldingGap>,
 }
 
 /// Collects and diagnoses the clients of all nodes, and summarizes them on a blocking thread.
-async fn survey<T: Default + Send + 'static>(
+async fn survey<T: Send + 'static>(
     node: &Node,
     viewer: &Caller,
-    address_hash: Option<String>,
-    summarize: impl FnOnce(Vec<ClientGroup>) -> T + Send + 'static,
-) -> Surveyed<T> {
-    let permit = QUERIES.acquire().await;
-    let deadline = Some(Instant::now() + PEER_TIMEOUT);
+    SurveyScope { address_hash, client }: SurveyScope,
+    summarize: impl FnOnce(Vec<ClientGroup>, &[Holder<'_>]) -> T + Send + 'static,
+) -> Result<Surveyed<T>, SurveyFailure> {
+    let Some(survey) = ClientSurvey::enter(LIST_TIMEOUT).await else {
+        let gaps = [HoldingGap::Overloaded].into();
+        return Ok(Surveyed { summary: None, silent_nodes: 0, is_cut: false, gaps });
+    };
+    let deadline = Some(Instant::now() + LIST_TIMEOUT);
     let (mut reports, silent_nodes) =
         model::reports(node, ClientScope::All, address_hash, deadline).await;
+    let is_cut = reports.iter().any(|it| it.is_cut);
     let mut changes = HarmfulChanges::default();
     changes.find_syntax_errors(node, &reports).await;
-    let (node, viewer) = (node.clone(), viewer.clone());
-    let work = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        let is_cut = reports.iter().any(|it| it.is_cut);
-        if viewer.can_in_area(Area::Clients, Action::Read) {
+    let own_node = node.clone();
+    let own_viewer = viewer.clone();
+    let joined = survey.run(move |_| {
+        if own_viewer.can_in_area(Area::Clients, Action::Read) {
             logins::add_failed(&mut reports, !is_cut && silent_nodes == 0);
         }
-        changes.find_deletions(&node, &reports);
-        let missing_kinds = reports.iter().flat_map(|report| {
-            let uses = report.item_lists.iter().flatten();
-            let missing =
-                uses.filter(|it| matches!(it.status, ItemStatus::Absent | ItemStatus::Denied));
-            missing.filter_map(|used| Some(report.items.get(used.item)?.name.kind))
-        });
-        let mut suggester = Suggester::load(&node, &viewer, &missing_kinds.collect());
+        changes.find_deletions(&own_node, &reports);
+        let missing_kinds = missing_kinds(&reports);
+        let processes = model::processes(&own_node, reports);
+        let addresses = filter::addresses_of(&client, &processes, &own_viewer);
+        (changes, missing_kinds, processes, addresses)
+    });
+    let (mut survey, (changes, missing_kinds, processes, addresses)) = joined.await?;
+    let deadline = Instant::now() + LIST_TIMEOUT;
+    let reports = survey.reports_at(node, &addresses, ReadHistory::Recorded, deadline).await;
+    let node = node.clone();
+    let viewer = viewer.clone();
+    let summarized = survey.run(move |gaps| {
+        let running = RunningClients::new(&node, reports);
+        let holders = running.holders(&node, |key| viewer.can(key, Action::Read), gaps);
+        let mut suggester = Suggester::load(&node, &viewer, &missing_kinds);
         let credentials = CredentialIndex::load(&node, &viewer);
-        let processes = model::processes(&node, reports);
         let mut groups =
             grouping::group(processes, &viewer, &changes, &credentials, &mut suggester);
+        held_items::add(&mut groups, &holders);
         if !viewer.can_in_area(Area::Clients, Action::Read) {
             groups.retain(|group| !group.items.is_empty());
         }
-        (summarize(groups), is_cut || suggester.is_cut)
+        (summarize(groups, &holders), is_cut || suggester.is_cut)
     });
-    let (summary, is_cut) = work.await.unwrap_or_else(|_| (T::default(), true));
-    Surveyed { summary, silent_nodes, is_cut }
+    let (survey, (summary, is_cut)) = summarized.await?;
+    Ok(Surveyed { summary: Some(summary), silent_nodes, is_cut, gaps: survey.gaps })
+}
+
+/// Returns the kinds of the items that need a suggestion.
+fn missing_kinds(reports: &[NodeClients]) -> HashSet<ClientItemKind> {
+    let kinds = reports.iter().flat_map(|report| {
+        let uses = report.item_lists.iter().flatten();
+        let missing =
+            uses.filter(|it| matches!(it.status, ItemStatus::Absent | ItemStatus::Denied));
+        missing.filter_map(|used| Some(report.items.get(used.item)?.name.kind))
+    });
+    kinds.collect()
 }

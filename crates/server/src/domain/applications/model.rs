@@ -5,7 +5,8 @@
 //! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 //!
-//! [`holdings`] adds the [`past_reads`] of the usage records to what the processes hold.
+//! [`holdings`] adds the [`past_reads`] of the usage records to what the processes hold. The
+//! queries of users wait for a slot in [`survey`].
 
 pub(crate) mod activity;
 pub(crate) mod address_index;
@@ -18,6 +19,7 @@ pub(crate) mod process;
 pub(crate) mod report;
 mod report_builder;
 pub(crate) mod sources;
+pub(crate) mod survey;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

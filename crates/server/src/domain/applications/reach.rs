@@ -14,21 +14,55 @@ mod overlap;
 pub(crate) mod subject;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use quorate_core::store::State;
+use quorate_core::key::GroupKey;
+use quorate_raft::node::Node;
 
 use self::notes::{ApplicationReach, ReachReport, UnheardConfig};
 use self::overlap::KeyOverlaps;
 use self::subject::{ChangeSummary, ReachSubject};
-use super::model::holdings::{HolderGroup, HolderSurvey, HoldingGap, HoldingMode};
-use crate::auth::Caller;
-use crate::domain::config::masking::versions;
+use super::model::holdings::{
+    self, HolderGroup, HolderSurvey, HoldingMode, RunningClients, VersionId,
+};
+use super::model::survey::{ClientSurvey, HoldingGap, ReadHistory, SurveyFailure};
+use crate::auth::{Action, Caller};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Maximum number of applications in a report, and of notes of each kind for one application.
 const MAX_APPLICATIONS: usize = 1000;
 const MAX_NOTES: usize = 20;
+
+/// The wait for a slot, and the timeout for both rounds of reports. With a hanging node, the CLI
+/// then still gets the other nodes' part within its 2 s.
+const MAX_WAIT: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Returns the processes at the addresses where one of these configs is or was in use.
+pub(crate) async fn find_holders(
+    node: &Node,
+    viewer: &Caller,
+    keys: &[GroupKey],
+) -> Result<HolderSurvey, SurveyFailure> {
+    if keys.is_empty() {
+        return Ok(HolderSurvey::default());
+    }
+    let Some(mut survey) = ClientSurvey::enter(MAX_WAIT).await else {
+        return Ok(HolderSurvey::overloaded());
+    };
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let addresses = survey.addresses_of(node, keys, deadline - TIMEOUT / 2).await;
+    let reports = survey.reports_at(node, &addresses, ReadHistory::Recorded, deadline).await;
+    let node = node.clone();
+    let viewer = viewer.clone();
+    let grouped = survey.run(move |gaps| {
+        let running = RunningClients::new(&node, reports);
+        let holders = running.holders(&node, |key| viewer.can(key, Action::Read), gaps);
+        holdings::group(&holders, &viewer)
+    });
+    let (survey, groups) = grouped.await?;
+    Ok(HolderSurvey { groups, gaps: survey.gaps })
+}
 
 /// Returns the notes on a change for the holders of its configs. Blocking.
 pub(crate) fn report(
@@ -41,14 +75,13 @@ pub(crate) fn report(
     let HolderSurvey { groups, mut gaps } = survey;
     let change = subject.summarize(state, caller, &groups, &mut gaps, deadline);
     let mut overlaps = KeyOverlaps::new(state, &change, deadline);
-    let mut md5s = BTreeMap::new();
     let mut applications = Vec::new();
     for groups in groups.chunk_by(|one, other| one.application == other.application) {
         if applications.len() == MAX_APPLICATIONS || Instant::now() >= deadline {
             gaps.insert(HoldingGap::Limit);
             break;
         }
-        let mut not_listening = unheard(state, &change, groups, &mut md5s);
+        let mut not_listening = unheard(&change, groups);
         let mut other_definitions = overlaps.find(groups, &mut gaps);
         let total_not_listening = not_listening.len();
         let total_other_definitions = other_definitions.len();
@@ -70,26 +103,13 @@ pub(crate) fn report(
     ReachReport { applications, incomplete: gaps, uncompared }
 }
 
-/// The MD5 of each config at a revision, if that version is still stored.
-type RevisionMd5s<'a> = BTreeMap<(&'a str, Option<u64>), Option<[u8; 16]>>;
-
 /// Returns the changed configs that an application holds without listening.
-fn unheard<'a>(
-    state: &State,
-    change: &ChangeSummary,
-    groups: &'a [HolderGroup],
-    md5s: &mut RevisionMd5s<'a>,
-) -> Vec<UnheardConfig> {
+fn unheard(change: &ChangeSummary, groups: &[HolderGroup]) -> Vec<UnheardConfig> {
     let mut all = BTreeMap::new();
     for group in groups {
         for (key, holding) in group.configs.iter().filter(|it| it.1.mode != HoldingMode::Listens) {
             let Some(changed) = change.configs.get(key) else { continue };
-            let revision = holding.version.revision;
-            let stored = || Some(versions::received(state, key, revision, None)?.md5.0);
-            let md5 = holding
-                .version
-                .md5
-                .or_else(|| *md5s.entry((key.as_str(), revision)).or_insert_with(stored));
+            let VersionId { revision, md5 } = holding.version;
             // A rollback can restore the content that the process still has.
             if md5.is_some() && md5 == changed.md5 {
                 continue;

@@ -5,15 +5,12 @@ use std::time::Instant;
 
 use quorate_core::key::GroupKey;
 use quorate_core::store::State;
-use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
-use super::clients::{self, ClientFilter};
 use super::held_version;
-use super::model::holdings::{
-    self, HolderGroup, HolderSurvey, Holding, HoldingGap, HoldingMode, VersionId,
-};
-use crate::auth::Caller;
+pub use super::model::holdings::HoldingState;
+use super::model::holdings::{HolderGroup, HolderSurvey, Holding, HoldingMode, VersionId};
+use super::model::survey::HoldingGap;
 use crate::codec::excerpt::limit_message;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
@@ -21,7 +18,6 @@ use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::safe_changes::events::event::EventKey;
 
-const MAX_CLIENTS: usize = 1000;
 const MAX_GROUPS: usize = 20;
 /// The size of the definitions after which no further config is listed.
 const MAX_BYTES: usize = 8 << 20;
@@ -29,12 +25,16 @@ const MAX_BYTES: usize = 8 << 20;
 /// The keys that running clients have received. The order of the configs and of a key's
 /// definitions says nothing about their precedence.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReceivedKeys {
     /// Up to 20 groups, sorted by application.
     pub groups: Vec<ReceiverGroup>,
     pub incomplete: BTreeSet<HoldingGap>,
+    /// Whether the caller's permissions may hide configs, and with them other definitions. It does
+    /// not depend on what the clients hold. Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_filtered: bool,
 }
 
 /// The clients of one application that hold the same versions.
@@ -62,6 +62,9 @@ pub struct ReceivedConfig {
     pub revision: Option<u64>,
     /// The gray release that had this version. That of a staged rollout is named `rollout`.
     pub gray_release: Option<String>,
+    /// Release 0.7.0 omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<HoldingState>,
     pub is_listening: bool,
     /// Set if only a usage record shows the read, so that the clients may still hold the revision.
     /// Unix time in milliseconds.
@@ -112,21 +115,6 @@ pub struct ReceivedDefinition {
     pub value: String,
 }
 
-/// Finds the running processes of the clients that the client list has for the filter.
-pub(crate) async fn find_holders(
-    node: &Node,
-    viewer: &Caller,
-    filter: ClientFilter,
-) -> HolderSurvey {
-    let filter = ClientFilter { limit: MAX_CLIENTS, ..filter };
-    let page = clients::list(node, viewer, filter).await;
-    let clients = page.clients.into_iter().map(|it| (it.id, it.address)).collect();
-    let mut survey = holdings::of_clients(node, viewer, clients).await;
-    survey.gaps.extend((page.silent_nodes > 0).then_some(HoldingGap::NoResponse));
-    survey.gaps.extend(page.next.map(|_| HoldingGap::Limit));
-    survey
-}
-
 /// Lists the keys of the holders: masked, or with an auditor as stored. Blocking.
 pub(crate) fn list(
     QuerySnapshot { state }: &QuerySnapshot,
@@ -167,19 +155,20 @@ pub(crate) fn list(
             keys: by_key(&all),
         });
     }
-    ReceivedKeys { groups: listed, incomplete: gaps }
+    ReceivedKeys { groups: listed, incomplete: gaps, is_filtered: false }
 }
 
 /// Reads a held version of a config that the caller may read.
 fn read(
     state: &State,
     key: &GroupKey,
-    Holding { mode, version }: Holding,
+    Holding { state: held, mode, version }: Holding,
     reveal: Option<&RevealAuditor<'_>>,
 ) -> (ReceivedConfig, Vec<KeyDefinition>) {
     let mut config = ReceivedConfig {
         config: key.into(),
         revision: version.revision,
+        state: Some(held),
         is_listening: mode == HoldingMode::Listens,
         ..ReceivedConfig::default()
     };

@@ -88,11 +88,13 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     }
     match rollouts {
         Ok(Ok(problems)) => report.problems.extend(problems),
-        Ok(Err(_)) | Err(_) => report.add_gap(GapReason::TimedOut, &[Rollouts]),
+        Ok(Err(_)) => report.add_gap(GapReason::Internal, &[Rollouts]),
+        Err(_) => report.add_gap(GapReason::TimedOut, &[Rollouts]),
     }
     report.problems.retain(|it| it.namespace().is_none_or(|it| query.covers(&it)));
     match findings {
-        Ok(findings) => applications::add_clients(&mut report, findings),
+        Ok(Ok(findings)) => applications::add_clients(&mut report, findings),
+        Ok(Err(_)) => report.add_gap(GapReason::Internal, &[Clients]),
         Err(_) => report.add_gap(GapReason::TimedOut, &[Clients]),
     }
     let may_read = |area| query.is_trusted && viewer.can_in_area(area, Action::Read);

@@ -1,7 +1,5 @@
 //! Lists the individual listeners of a config or at a client address, across all nodes.
 
-use std::collections::HashMap;
-
 use quorate_core::ip;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::ClientLabels;
@@ -9,14 +7,9 @@ use quorate_core::subscribe::AllWaiters;
 use quorate_core::watch::{ClientMd5, WaiterId};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
-use tokio::time::{Duration, Instant};
+use tokio::time::Duration;
 
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::model::process::ClientProcess;
-use crate::domain::applications::model::processes_at;
 use crate::domain::operation::peer_query::{
     ClientsAtAddressParams, ClientsOfKeyParams, PeerMethod, PeerQuery, PeerResponses,
 };
@@ -29,8 +22,6 @@ pub(crate) const CLIENTS_OF_KEY: PeerMethod<ClientsOfKeyParams, ListenerList> =
 pub(crate) const CLIENTS_AT_ADDRESS: PeerMethod<ClientsAtAddressParams, NodeListeners> =
     PeerMethod::new(PeerQuery::ClientsAtAddress, Duration::from_secs(3));
 
-/// Timeout for finding the processes of the listeners.
-const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of listeners that one node reports for an address.
 const MAX_PER_ADDRESS: usize = 10_000;
 
@@ -185,77 +176,6 @@ pub(crate) struct ConfigListener {
     pub(crate) key: GroupKey,
     pub(crate) node: String,
     pub(crate) client: ListeningClient,
-}
-
-/// The facts that the model of applications has about a listener.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ListenerFacts {
-    /// The name in the client list. app is the name that the client sent.
-    pub application: String,
-    name_source: NameSource,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    client_id: Option<String>,
-    /// Revision that wrote the content that the client holds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
-    /// Name of the gray release that the client holds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub gray_release: Option<String>,
-}
-
-/// Returns the facts about each listener, as the client list shows them to the viewer.
-pub(crate) async fn facts(
-    node: &Node,
-    viewer: &Caller,
-    listeners: &[ConfigListener],
-) -> Vec<ListenerFacts> {
-    static QUERIES: Semaphore = Semaphore::const_new(4);
-    let _permit = QUERIES.acquire().await;
-    let addresses = listeners.iter().map(|it| it.client.address.clone()).collect();
-    let survey = processes_at(node, addresses, Instant::now() + PROCESS_TIMEOUT).await;
-    let mut known = HashMap::<_, Vec<_>>::new();
-    for process in &survey.processes {
-        for channel in process.channels.iter().filter(|it| it.is_open()) {
-            let sender = ClientIdentity::new(
-                &channel.identity.address,
-                &channel.identity.application,
-                "",
-                "",
-            );
-            let uses = channel.allowed().filter(|it| it.1.relation == ItemRelation::Listens);
-            known
-                .entry((&*channel.node, sender, !channel.kind.is_grpc()))
-                .or_default()
-                .extend(uses.map(|(item, used, _)| (item, used, process)));
-        }
-    }
-    let mut all = Vec::new();
-    for ConfigListener { key, node, client } in listeners {
-        let (sender, config) =
-            (ClientIdentity::new(&client.address, &client.app, "", ""), ItemName::new(key));
-        let candidates = known.entry((node, sender.clone(), client.polls)).or_default();
-        let is_listener = |item: &ItemName, status| {
-            *item == config
-                && client.is_current == matches!(status, ItemStatus::Ok | ItemStatus::Absent)
-        };
-        let at = candidates
-            .iter()
-            .rposition(|it| is_listener(it.0, it.1.status))
-            .or_else(|| candidates.iter().rposition(|it| *it.0 == config));
-        let (used, process) =
-            at.map(|at| candidates.swap_remove(at)).map(|it| (it.1, it.2)).unzip();
-        let (name, name_source) = process.map_or_else(|| sender.name([]), |it| it.name(viewer));
-        all.push(ListenerFacts {
-            application: name.to_owned(),
-            name_source,
-            client_id: process.map(ClientProcess::client_id),
-            revision: used.map(|it| it.held.revision).filter(|it| *it > 0),
-            gray_release: used.and_then(|it| it.gray_release.clone()),
-        });
-    }
-    all
 }
 
 /// The listeners at a client address, ordered by config.

@@ -3,7 +3,7 @@
 pub(crate) mod reach;
 pub(crate) mod usage;
 
-use crate::api::http::native::pipeline::reply::{Json, NativeResult};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, survey_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::ClosestMatch;
 use crate::auth::{Allowed, Read, Resource};
@@ -34,7 +34,8 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ClientPage
         skip: parameters.position()?,
         limit: parameters.number("limit", default, max)?,
     };
-    request.reply(&clients::list(&request.app.node, request.caller(), filter).await)
+    let page = clients::list(&request.app.node, request.caller(), filter).await;
+    request.reply(&page.map_err(survey_failed)?)
 }
 
 /// Returns the closest match for a config or service.

@@ -24,8 +24,7 @@ mod search;
 pub(crate) mod transfer;
 
 use anyhow::{Result, bail};
-use quorate::api::native_types::config::{ChangesResult, ConfigListenerPage, ConfigSummary};
-use quorate::api::native_types::reach::ReachRequest;
+use quorate::api::native_types::config::{ChangesResult, ConfigSummary};
 use quorate::codec::date::iso8601;
 use serde_json::json;
 
@@ -33,7 +32,7 @@ use self::args::{ConfigCommand, ConfigListArgs, content_type};
 use self::diff::masked_diff;
 use self::publishing::PublishMode;
 use super::applications::clients::config_not_found;
-use super::applications::usage;
+use super::applications::{known_clients, usage};
 use super::args::data::{NoteFlag, parameter};
 use super::context::api_command::ApiCommand;
 use super::context::paging::RowList;
@@ -48,9 +47,7 @@ use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, Received, ServerError, error_status};
 use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
-use crate::terminal::output::{
-    plain_text, pluralize, pretty_json, row, table, truncation_note, yes_or_no,
-};
+use crate::terminal::output::{plain_text, row, table, truncation_note};
 use crate::terminal::text_file;
 
 impl CommandContext {
@@ -110,14 +107,6 @@ impl CommandContext {
         };
         Ok(config)
     }
-
-    /// Returns the clients that listen to a configuration.
-    pub(super) async fn listeners(
-        &self,
-        name: &ResourceName,
-    ) -> Result<Received<ConfigListenerPage>> {
-        self.server.get_json(&format!("/quorate/v1/configs/clients?{}", name.query("dataId"))).await
-    }
 }
 
 impl ApiCommand for ConfigCommand {
@@ -159,7 +148,7 @@ impl ApiCommand for ConfigCommand {
             Self::Restore(args) => return args.perform(ctx).await,
             Self::Gray(args) => return args.command.perform(ctx).await,
             Self::Search { text, limit } => search::search(ctx, &text, limit.rows).await?,
-            Self::Listeners(config) => listeners(ctx, &config.resolve(ctx)?).await?,
+            Self::Listeners(config) => known_clients::list(ctx, &config.resolve(ctx)?).await?,
             Self::Readers { config, limit } => {
                 usage::readers(ctx, &config.resolve(ctx)?, limit.rows).await?
             }
@@ -310,46 +299,6 @@ async fn delete(
     let revision = plain_text(&result.revision);
     let text = format!("deleted {} at revision {revision}\n", listed.join(", "));
     Ok(ctx.format_result(&result, text).into())
-}
-
-async fn listeners(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
-    let response = ctx.listeners(name).await?;
-    if response.total == 0 || response.is_missing {
-        seen_namespaces::note(&name.namespace);
-    }
-    let reach = ctx.note_reach(ReachRequest::Configs(vec![name.into()])).await;
-    if ctx.is_json {
-        return Ok(pretty_json(&response.with_fields(serde_json::json!({"reach": reach}))));
-    }
-    let mut lines = vec![row(["ADDRESS", "APPLICATION", "PROTOCOL", "NODE", "CURRENT"])];
-    for it in &response.clients {
-        let current = if response.is_missing { "-" } else { yes_or_no(it.is_current) };
-        let gray =
-            it.facts.gray_release.as_ref().map(|it| format!("{current} (gray release {it})"));
-        let name = if it.facts.application.is_empty() { &it.app } else { &it.facts.application };
-        lines.push(row([
-            &*it.address,
-            name,
-            &it.protocol,
-            &it.node,
-            gray.as_deref().unwrap_or(current),
-        ]));
-    }
-    let unresponsive_note = match response.silent_nodes {
-        0 => String::new(),
-        count => {
-            format!("{} did not respond; the list may be incomplete\n", pluralize(count, "node"))
-        }
-    };
-    let (current, total) = (response.current, response.total);
-    let summary = if response.is_missing {
-        let hint = response.suggestion.as_ref().map(|it| format!("; {}", it.hint(&name.name)));
-        let listeners = pluralize(total, "listener");
-        format!("configuration {name} does not exist ({listeners}){}", hint.unwrap_or_default())
-    } else {
-        format!("{current} of {total} clients have the current content")
-    };
-    Ok(format!("{}{summary}\n{unresponsive_note}", table(&lines)))
 }
 
 /// Prints each change until the process is interrupted.

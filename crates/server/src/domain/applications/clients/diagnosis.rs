@@ -13,6 +13,7 @@ use crate::domain::applications::frameworks::{is_dubbo, is_library_config, sprin
 use crate::domain::applications::item::{
     ClientItemKind, ItemName, ItemRelation, ItemStatus, ItemSuggestion, NameDifference,
 };
+use crate::domain::applications::model::holdings::HoldingState;
 use crate::domain::applications::model::report::{ItemUse, ReportedItem};
 use crate::domain::applications::spelling::stem;
 
@@ -50,7 +51,7 @@ pub(super) fn check_items(
     };
     items.sort_by(|one, other| (&one.item, rank(one)).cmp(&(&other.item, rank(other))));
     items.dedup_by(|one, other| one.item == other.item && is_write(one) == is_write(other));
-    items.sort_by_key(|it| (it.finding.is_none(), it.status));
+    items.sort_by_key(ClientItem::rank);
     items
 }
 
@@ -158,8 +159,11 @@ impl<'a> RequestPattern<'a> {
             }
         };
         let finding = finding.filter(|_| self.phase != ClientPhase::Finished).map(Box::new);
+        let has_version = used.held.md5.is_some() || used.current_revision.is_some();
         ClientItem {
             item: name.clone(),
+            state: has_version.then(|| HoldingState::from_use(used)),
+            last_read_ms: None,
             relation: used.relation,
             status: if is_absent && finding.is_some() { ItemStatus::Missing } else { used.status },
             suggestion: suggestion.map(Box::new),

@@ -1,8 +1,13 @@
 //! The criteria of a client search.
 
+use std::collections::BTreeSet;
+
 use super::grouping::ClientGroup;
+use crate::auth::Caller;
 use crate::codec::name_filter;
+use crate::domain::applications::client_identity::ClientIdentity;
 use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
 use crate::domain::applications::model::report::{HASH_CHARS, short_hash};
 
 /// Criteria that must all hold. An empty string matches every client.
@@ -66,9 +71,8 @@ impl ClientFilter {
             name_filter::matches(filter, &identity.sdk)
                 || name_filter::matches(filter, &group.sdk())
         };
-        let is_selected = ["", &group.id, name, &identity.address, &identity.user]
-            .contains(&self.client.as_str())
-            || parse_address(&self.client).is_some_and(|address| has_address(&address));
+        let is_selected = self.client.is_empty()
+            || is_client(&self.client, [&group.id, name], identity, &group.channels);
         let is_found =
             [name, &identity.user].iter().any(|it| name_filter::matches(&self.search, it))
                 || has_address(&self.search)
@@ -82,6 +86,31 @@ impl ClientFilter {
             && (!self.only_problems || group.has_problems())
             && self.namespace.as_ref().is_none_or(|id| belongs_to(group, id))
     }
+}
+
+/// Returns whether `text` is the ID, name, user or one of the addresses of a client.
+fn is_client(
+    text: &str,
+    [id, name]: [&str; 2],
+    identity: &ClientIdentity,
+    channels: &[ReportedChannel],
+) -> bool {
+    let mut addresses = channels.iter().flat_map(|it| it.addresses()).chain([&*identity.address]);
+    [id, name, &identity.address, &identity.user].contains(&text)
+        || parse_address(text).is_some_and(|address| addresses.any(|it| it == address))
+}
+
+/// Returns the addresses of the processes that a [`ClientFilter::client`] selects, if it is set.
+pub(super) fn addresses_of(
+    client: &str,
+    processes: &[ClientProcess],
+    viewer: &Caller,
+) -> BTreeSet<String> {
+    let selected = processes.iter().filter(|it| {
+        !client.is_empty()
+            && is_client(client, [&it.client_id(), it.name(viewer).0], &it.identity, &it.channels)
+    });
+    selected.map(|it| it.identity.address.clone()).collect()
 }
 
 /// Returns whether a client uses a namespace or probably meant to. A client that did not get past

@@ -10,6 +10,7 @@ use crate::domain::applications::client_identity::NameSource;
 use crate::domain::applications::config_client::{ClientEnd, EndKind};
 use crate::domain::applications::finding::ClientFinding;
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
+use crate::domain::applications::model::holdings::HoldingState;
 use crate::domain::applications::model::process::ClientProcess;
 
 /// A client. Its counts include only the items that the viewer may read.
@@ -62,7 +63,8 @@ pub struct ClientRow {
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ProcessRow {
-    /// Time of its oldest known connection or request.
+    /// Time of its oldest known connection or request. After a restart of its node, that is a
+    /// reconnect.
     pub started_ms: Option<u64>,
     pub end: Option<ProcessEnd>,
 }
@@ -129,6 +131,12 @@ pub struct ClientItem {
     pub status: ItemStatus,
     pub suggestion: Option<Box<ItemSuggestion>>,
     pub finding: Option<Box<ClientFinding>>,
+    /// The state of a config that the client has received. Release 0.7.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<HoldingState>,
+    /// The time of the read in Unix milliseconds, if only a usage record shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_read_ms: Option<u64>,
     /// Revision that wrote the content that the client holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
@@ -144,4 +152,30 @@ pub struct ClientItem {
     /// Whether the config or service was deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_deleted: bool,
+}
+
+impl ClientItem {
+    pub(super) const fn new(item: ItemName, relation: ItemRelation, status: ItemStatus) -> Self {
+        Self {
+            item,
+            relation,
+            status,
+            suggestion: None,
+            finding: None,
+            state: None,
+            last_read_ms: None,
+            revision: None,
+            current_revision: None,
+            gray_release: None,
+            is_routine: false,
+            is_deleted: false,
+        }
+    }
+
+    /// Orders the items of a client, worst first.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        let is_current =
+            !matches!(self.state, Some(HoldingState::Outdated | HoldingState::Unknown));
+        (self.finding.is_none(), self.status, is_current)
+    }
 }

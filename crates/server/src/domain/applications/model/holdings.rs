@@ -1,51 +1,66 @@
-//! Answers which version of which configs each running process holds, as one viewer may see it.
+//! Answers which version of which configs each running process holds, and whether that version is
+//! current. Every view takes this from [`RunningClients::holders`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::{Duration, Instant};
 
 use quorate_core::key::GroupKey;
+use quorate_core::model::gray::ClientLabels;
+use quorate_core::store::{ResolvedConfig, State};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
-use tokio::time::Instant;
 
 use super::activity::POLL_GAP_MS;
-use super::past_reads;
+use super::past_reads::{self, AssignedRead};
 use super::process::{ClientProcess, ReportedChannel};
-use super::report::{ChannelKind, NodeClients, PastRead};
-use super::{processes, query_reports, users_of};
-use crate::auth::{Action, Caller};
-use crate::domain::applications::item::{ClientItemKind, ItemName, ItemRelation};
+use super::processes;
+use super::report::{ChannelKind, ItemUse, NodeClients, PastReads};
+use super::survey::HoldingGap;
+use crate::auth::Caller;
+use crate::domain::applications::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
 use crate::domain::applications::sdk;
-use crate::domain::operation::peer_query::{ClientScope, ClientsParams};
+use crate::domain::applications::usage::ReadVersion;
+use crate::domain::config::masking::versions;
 use crate::platform::clock;
 
-/// Timeout for both rounds of a query. With a hanging node, the CLI then still gets the other
-/// nodes' part within its 2 s.
-const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Time after which a query reads no further version from the history.
+const MAX_HISTORY_TIME: Duration = Duration::from_secs(1);
 
-/// Limits the queries that hold the reports of all nodes in memory.
-static QUERIES: Semaphore = Semaphore::const_new(4);
-
-/// The reason that a result may be incomplete. Later releases can add reasons.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// How the content that a client has received compares with the content that it would receive now.
+/// The worst state comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub enum HoldingGap {
-    /// A node did not respond in time.
-    NoResponse,
-    /// A node runs a release that does not report earlier reads.
-    OlderNode,
-    /// Several clients at one address cannot be told apart.
-    SharedAddress,
-    /// The keys of a config are hidden, cannot be parsed, or are no longer stored.
-    UnknownKeys,
-    /// The caller may not see the clients of a changed config.
-    NotPermitted,
-    /// A limit left out clients or keys.
-    #[serde(other)]
-    Limit,
+pub enum HoldingState {
+    Outdated,
+    /// The last read may be that of a replica at the same address, or its version is not stored.
+    Unknown,
+    /// The client has the content of an active gray release or rollout.
+    Gray,
+    Current,
+}
+
+impl HoldingState {
+    pub(crate) const fn new(is_current: bool, gray_release: Option<&str>) -> Self {
+        match (is_current, gray_release) {
+            (false, _) => Self::Outdated,
+            (true, Some(_)) => Self::Gray,
+            (true, None) => Self::Current,
+        }
+    }
+
+    /// Returns the state of a config on a channel. Its node has compared the content, because only
+    /// that node knows the client's labels.
+    pub(crate) fn from_use(used: &ItemUse) -> Self {
+        let has_version = match used.current_revision {
+            Some(current) => current == used.held.revision,
+            None => used.held.md5.is_none(),
+        };
+        // Release 0.4 reports only the status.
+        let is_behind = matches!(used.status, ItemStatus::Outdated | ItemStatus::Updating);
+        Self::new(has_version && !is_behind, used.gray_release.as_deref())
+    }
 }
 
 /// The version of a config that a process has received.
@@ -72,8 +87,222 @@ pub(crate) enum HoldingMode {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Holding {
+    pub(crate) state: HoldingState,
     pub(crate) mode: HoldingMode,
     pub(crate) version: VersionId,
+}
+
+impl Holding {
+    /// Returns whether the process looked for a config that did not exist, and still does not.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.version == VersionId::ABSENT && self.state == HoldingState::Current
+    }
+}
+
+/// A config of one process.
+#[derive(Debug, Clone)]
+pub(crate) struct HeldConfig {
+    pub(crate) holding: Holding,
+    /// The revision that wrote the content that the process would receive now.
+    pub(crate) current_revision: Option<u64>,
+    pub(crate) gray_release: Option<String>,
+    /// The time of the read, in [`HoldingMode::MayHold`].
+    pub(crate) last_read_ms: Option<u64>,
+}
+
+/// A running process that holds a config.
+pub(crate) struct Holder<'a> {
+    pub(crate) process: &'a ClientProcess,
+    pub(crate) configs: BTreeMap<GroupKey, HeldConfig>,
+}
+
+/// The processes at some addresses, and the reads that the usage records have from there.
+#[derive(Default)]
+pub(crate) struct RunningClients {
+    pub(crate) processes: Vec<ClientProcess>,
+    past: Vec<PastReads>,
+    now_ms: u64,
+}
+
+impl RunningClients {
+    /// Joins the reports of all nodes. Blocking.
+    pub(crate) fn new(node: &Node, mut reports: Vec<NodeClients>) -> Self {
+        let now_ms = clock::unix_ms();
+        let past = reports.iter_mut().filter_map(|it| it.past_reads.take()).flatten().collect();
+        let mut processes = if reports.is_empty() { Vec::new() } else { processes(node, reports) };
+        processes.retain(|it| live_channels(it, now_ms).next().is_some());
+        Self { processes, past, now_ms }
+    }
+
+    pub(crate) fn channels<'a>(
+        &self,
+        process: &'a ClientProcess,
+    ) -> impl Iterator<Item = &'a ReportedChannel> + use<'a> {
+        live_channels(process, self.now_ms)
+    }
+
+    /// Returns the applications' processes that hold a selected config. Select only configs that
+    /// the viewer may read. Blocking.
+    pub(crate) fn holders(
+        &self,
+        node: &Node,
+        is_selected: impl Fn(&GroupKey) -> bool,
+        gaps: &mut BTreeSet<HoldingGap>,
+    ) -> Vec<Holder<'_>> {
+        let applications =
+            self.processes.iter().filter(|it| !sdk::is_operator_tool(&it.identity.sdk));
+        let applications: Vec<_> = applications.collect();
+        let mut assigned = past_reads::assign(&applications, &self.past);
+        if assigned.ambiguous.iter().filter_map(ItemName::config_key).any(|key| is_selected(&key)) {
+            gaps.insert(HoldingGap::SharedAddress);
+        }
+        let mut history = ReadVersions::new(node);
+        let mut keys = HashMap::new();
+        let mut holders = Vec::new();
+        for (index, process) in applications.into_iter().enumerate() {
+            let mut configs = BTreeMap::new();
+            for (item, used) in live_uses(process, self.now_ms) {
+                let selected = || item.config_key().filter(&is_selected);
+                if let Some(key) = keys.entry(item).or_insert_with(selected) {
+                    configs.insert(key.clone(), HeldConfig::from_use(used));
+                }
+            }
+            let mut past = assigned.by_process.remove(&index).unwrap_or_default();
+            past.sort_by_key(|it| Reverse(it.read.last_ms));
+            for assigned in past {
+                let Ok(key) = GroupKey::from_record(&assigned.read.config) else { continue };
+                if !configs.contains_key(&key) && is_selected(&key) {
+                    let held = history.compare(&key, assigned, &process.identity.address, gaps);
+                    configs.insert(key, held);
+                }
+            }
+            if !configs.is_empty() {
+                holders.push(Holder { process, configs });
+            }
+        }
+        holders
+    }
+}
+
+impl HeldConfig {
+    fn from_use(used: &ItemUse) -> Self {
+        let revision = Some(used.held.revision).filter(|it| *it > 0);
+        let version = VersionId { revision, md5: used.held.md5 };
+        Self {
+            holding: Holding { state: HoldingState::from_use(used), mode: mode(used), version },
+            current_revision: used.current_revision,
+            gray_release: used.gray_release.clone(),
+            last_read_ms: None,
+        }
+    }
+}
+
+fn mode(used: &ItemUse) -> HoldingMode {
+    if used.relation == ItemRelation::Listens { HoldingMode::Listens } else { HoldingMode::Holds }
+}
+
+/// Iterates over the channels that show that a process is running. A node holds no long poll while
+/// its client fetches a change or polls again.
+fn live_channels(process: &ClientProcess, now_ms: u64) -> impl Iterator<Item = &ReportedChannel> {
+    process.channels.iter().filter(move |it| {
+        it.is_open()
+            || it.kind == ChannelKind::HttpRequests
+                && now_ms < it.last_ms + POLL_GAP_MS
+                && it.allowed().any(|(_, used, _)| used.has_listened())
+                && process.end().is_none()
+    })
+}
+
+/// Returns the configs of a process's connections and long polls.
+fn live_uses(process: &ClientProcess, now_ms: u64) -> BTreeMap<&ItemName, &ItemUse> {
+    let mut channels: Vec<_> = live_channels(process, now_ms).collect();
+    // Another node can still have an earlier poll.
+    channels.sort_by_key(|it| (it.is_open(), it.last_ms));
+    let uses = channels.into_iter().flat_map(ReportedChannel::allowed);
+    let mut all = BTreeMap::<_, &ItemUse>::new();
+    for (item, used, _) in uses.filter(|(item, ..)| item.kind == ClientItemKind::Config) {
+        if all.get(item).is_none_or(|other| mode(used) <= mode(other)) {
+            all.insert(item, used);
+        }
+    }
+    all
+}
+
+/// Finds the content of recorded reads. A record has only the revision, and a rollback gives the
+/// same content another one.
+struct ReadVersions<'a> {
+    node: &'a Node,
+    state: State,
+    md5s: HashMap<(GroupKey, u64), Option<[u8; 16]>>,
+    deadline: Instant,
+}
+
+impl<'a> ReadVersions<'a> {
+    fn new(node: &'a Node) -> Self {
+        let deadline = Instant::now() + MAX_HISTORY_TIME;
+        Self { node, state: node.store().snapshot(), md5s: HashMap::new(), deadline }
+    }
+
+    /// Returns the MD5 of a version, if it is still stored.
+    fn md5(
+        &mut self,
+        key: &GroupKey,
+        revision: u64,
+        gaps: &mut BTreeSet<HoldingGap>,
+    ) -> Option<[u8; 16]> {
+        *self.md5s.entry((key.clone(), revision)).or_insert_with(|| {
+            if Instant::now() >= self.deadline {
+                gaps.insert(HoldingGap::Limit);
+                return None;
+            }
+            Some(versions::received(&self.state, key, Some(revision), None)?.md5.0)
+        })
+    }
+
+    /// Compares a recorded read with the content that its address would receive now.
+    fn compare(
+        &mut self,
+        key: &GroupKey,
+        AssignedRead { read, is_shared }: AssignedRead<'_>,
+        address: &str,
+        gaps: &mut BTreeSet<HoldingGap>,
+    ) -> HeldConfig {
+        let labels = ClientLabels::new(address, "");
+        let (expected, _) = self.node.store().resolve(key, || &labels);
+        let current = expected.as_ref().map(ReadVersion::from);
+        let md5 = read.revision.and_then(|revision| match current {
+            Some(current) if current.revision == revision => Some(current.md5.0),
+            Some(_) | None => self.md5(key, revision, gaps),
+        });
+        let is_expected = md5 == current.map(|it| it.md5.0);
+        let gray_release = match &expected {
+            Some(ResolvedConfig::Gray(release, _)) if is_expected => Some(release.name.to_string()),
+            _ if is_expected => None,
+            // A record lacks the labels by which a gray release can select the client.
+            _ => self.active_gray_release(key, md5),
+        };
+        let is_current = is_expected || gray_release.is_some();
+        let is_lost = read.revision.is_some() && md5.is_none();
+        let state = match current {
+            None if is_lost => HoldingState::Outdated,
+            _ if is_lost || is_shared && is_current => HoldingState::Unknown,
+            _ => HoldingState::new(is_current, gray_release.as_deref()),
+        };
+        // As on a channel, the same content at a later revision is not a newer version.
+        let is_same = matches!(state, HoldingState::Current | HoldingState::Gray);
+        let version = VersionId { revision: read.revision, md5: md5.filter(|_| !is_shared) };
+        HeldConfig {
+            holding: Holding { state, mode: HoldingMode::MayHold, version },
+            current_revision: if is_same { read.revision } else { current.map(|it| it.revision) },
+            gray_release: gray_release.filter(|_| is_same),
+            last_read_ms: Some(read.last_ms),
+        }
+    }
+
+    fn active_gray_release(&self, key: &GroupKey, md5: Option<[u8; 16]>) -> Option<String> {
+        let mut releases = self.state.gray_releases(key)?.iter();
+        Some(releases.find(|it| it.is_active() && Some(it.md5.0) == md5)?.name.to_string())
+    }
 }
 
 /// The running processes of one application that hold the same versions in the same way.
@@ -96,160 +325,31 @@ pub(crate) struct HolderSurvey {
     pub(crate) gaps: BTreeSet<HoldingGap>,
 }
 
-/// Returns the processes at the addresses where one of these configs is or was in use.
-pub(crate) async fn around(node: &Node, viewer: &Caller, keys: &[GroupKey]) -> HolderSurvey {
-    let mut survey = HolderSurvey::default();
-    if keys.is_empty() {
-        return survey;
-    }
-    let _permit = QUERIES.acquire().await;
-    let deadline = Instant::now() + TIMEOUT;
-    let reports = survey.query(node, users_of(keys), deadline - TIMEOUT / 2).await;
-    let addresses = reports.iter().flat_map(|it| &it.addresses);
-    let addresses = addresses.map(|it| quorate_core::ip::canonical(it).into_owned()).collect();
-    survey.add(node, viewer, addresses, None, deadline).await
-}
-
-/// Returns the processes of the clients with these addresses, by client ID.
-pub(crate) async fn of_clients(
-    node: &Node,
-    viewer: &Caller,
-    clients: BTreeMap<String, String>,
-) -> HolderSurvey {
-    let _permit = QUERIES.acquire().await;
-    let (ids, addresses) = clients.into_iter().unzip();
-    HolderSurvey::default().add(node, viewer, addresses, Some(ids), Instant::now() + TIMEOUT).await
-}
-
 impl HolderSurvey {
-    async fn query(&mut self, node: &Node, scope: ClientScope, until: Instant) -> Vec<NodeClients> {
-        let params =
-            ClientsParams { scope: Some(scope), has_past_reads: true, ..ClientsParams::default() };
-        let (reports, silent_nodes) = query_reports(node, params, Some(until)).await;
-        self.gaps.extend((silent_nodes > 0).then_some(HoldingGap::NoResponse));
-        for report in &reports {
-            self.gaps.extend(report.is_cut.then_some(HoldingGap::Limit));
-            self.gaps.extend(report.past_reads.is_none().then_some(HoldingGap::OlderNode));
-        }
-        reports
-    }
-
-    async fn add(
-        mut self,
-        node: &Node,
-        viewer: &Caller,
-        addresses: BTreeSet<String>,
-        client_ids: Option<BTreeSet<String>>,
-        deadline: Instant,
-    ) -> Self {
-        if addresses.is_empty() {
-            return self;
-        }
-        let reports = self.query(node, ClientScope::At(addresses), deadline).await;
-        let node = node.clone();
-        let viewer = viewer.clone();
-        let grouped =
-            spawn_blocking(move || self.group(&node, &viewer, reports, client_ids.as_ref()));
-        grouped
-            .await
-            .unwrap_or_else(|_| Self { gaps: [HoldingGap::Limit].into(), ..Self::default() })
-    }
-
-    fn group(
-        mut self,
-        node: &Node,
-        viewer: &Caller,
-        mut reports: Vec<NodeClients>,
-        client_ids: Option<&BTreeSet<String>>,
-    ) -> Self {
-        let now_ms = clock::unix_ms();
-        let past: Vec<_> =
-            reports.iter_mut().filter_map(|it| it.past_reads.take()).flatten().collect();
-        let mut running = processes(node, reports);
-        running.retain(|it| {
-            !sdk::is_operator_tool(&it.identity.sdk) && live_channels(it, now_ms).next().is_some()
-        });
-        let mut assigned = past_reads::assign(&running, &past);
-        if assigned.ambiguous.iter().any(|it| viewer.can(it, Action::Read)) {
-            self.gaps.insert(HoldingGap::SharedAddress);
-        }
-        let mut keys = BTreeMap::new();
-        let mut groups = BTreeMap::<_, HolderGroup>::new();
-        for (index, process) in running.iter().enumerate() {
-            if client_ids.is_some_and(|ids| !ids.contains(&process.client_id())) {
-                continue;
-            }
-            let mut configs = BTreeMap::new();
-            for (item, holding) in live_holdings(process, now_ms) {
-                let readable = || item.config_key().filter(|key| viewer.can(key, Action::Read));
-                configs
-                    .extend(keys.entry(item).or_insert_with(readable).clone().zip(Some(holding)));
-            }
-            let past = assigned.by_process.remove(&index).unwrap_or_default();
-            let last_reads = add_past_reads(&mut configs, past, viewer);
-            if configs.is_empty() {
-                continue;
-            }
-            let address = &process.identity.address;
-            let name = Some(process.name(viewer).0).filter(|it| !it.is_empty()).unwrap_or(address);
-            let group = groups.entry((name.to_owned(), configs)).or_default();
-            group.addresses.push(address.clone());
-            for (key, last_ms) in last_reads {
-                let latest = group.last_reads.entry(key).or_default();
-                *latest = last_ms.max(*latest);
-            }
-        }
-        let complete =
-            |((application, configs), group)| HolderGroup { application, configs, ..group };
-        Self { groups: groups.into_iter().map(complete).collect(), ..self }
+    pub(crate) fn overloaded() -> Self {
+        Self { groups: Vec::new(), gaps: [HoldingGap::Overloaded].into() }
     }
 }
 
-/// Iterates over the channels that show that a process is running. A node holds no long poll while
-/// its client fetches a change or polls again.
-fn live_channels(process: &ClientProcess, now_ms: u64) -> impl Iterator<Item = &ReportedChannel> {
-    process.channels.iter().filter(move |it| {
-        it.is_open()
-            || it.kind == ChannelKind::HttpRequests
-                && now_ms < it.last_ms + POLL_GAP_MS
-                && it.allowed().any(|(_, used, _)| used.has_listened())
-                && process.end().is_none()
-    })
-}
-
-/// Returns the configs of a process's connections and long polls.
-fn live_holdings(process: &ClientProcess, now_ms: u64) -> BTreeMap<&ItemName, Holding> {
-    let mut channels: Vec<_> = live_channels(process, now_ms).collect();
-    // Another node can still have an earlier poll.
-    channels.sort_by_key(|it| (it.is_open(), it.last_ms));
-    let uses = channels.into_iter().flat_map(ReportedChannel::allowed);
-    let mut all = BTreeMap::<_, Holding>::new();
-    for (item, used, _) in uses.filter(|(item, ..)| item.kind == ClientItemKind::Config) {
-        let listens = used.relation == ItemRelation::Listens;
-        let mode = if listens { HoldingMode::Listens } else { HoldingMode::Holds };
-        let revision = Some(used.held.revision).filter(|it| *it > 0);
-        if all.get(item).is_none_or(|other| mode <= other.mode) {
-            all.insert(item, Holding { mode, version: VersionId { revision, md5: used.held.md5 } });
-        }
-    }
-    all
-}
-
-/// Adds the latest read of each readable config that `configs` lacks, and returns their times.
-fn add_past_reads(
-    configs: &mut BTreeMap<GroupKey, Holding>,
-    mut past: Vec<&PastRead>,
+/// Groups the holders, sorted by application.
+pub(crate) fn group<'a>(
+    holders: impl IntoIterator<Item = &'a Holder<'a>>,
     viewer: &Caller,
-) -> Vec<(GroupKey, u64)> {
-    past.sort_by_key(|it| std::cmp::Reverse(it.last_ms));
-    let mut times = Vec::new();
-    for read in past {
-        let Ok(key) = GroupKey::from_record(&read.config) else { continue };
-        if !configs.contains_key(&key) && viewer.can(&key, Action::Read) {
-            let version = VersionId { revision: read.revision, md5: None };
-            configs.insert(key.clone(), Holding { mode: HoldingMode::MayHold, version });
-            times.push((key, read.last_ms));
+) -> Vec<HolderGroup> {
+    let mut groups = BTreeMap::<_, HolderGroup>::new();
+    for Holder { process, configs } in holders {
+        let address = &process.identity.address;
+        let name = Some(process.name(viewer).0).filter(|it| !it.is_empty()).unwrap_or(address);
+        let holdings: BTreeMap<_, _> =
+            configs.iter().map(|(key, held)| (key.clone(), held.holding)).collect();
+        let group = groups.entry((name.to_owned(), holdings)).or_default();
+        group.addresses.push(address.clone());
+        for (key, held) in configs {
+            let Some(last_ms) = held.last_read_ms else { continue };
+            let latest = group.last_reads.entry(key.clone()).or_default();
+            *latest = last_ms.max(*latest);
         }
     }
-    times
+    let complete = |((application, configs), group)| HolderGroup { application, configs, ..group };
+    groups.into_iter().map(complete).collect()
 }

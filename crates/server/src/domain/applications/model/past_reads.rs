@@ -9,7 +9,7 @@ use quorate_core::key::GroupKey;
 use super::facts::connection_id;
 use super::process::{ClientProcess, ReportedChannel};
 use super::report::{PastRead, PastReader, PastReads};
-use crate::domain::applications::item::{ClientItemKind, ItemName};
+use crate::domain::applications::item::ItemName;
 use crate::domain::applications::sdk;
 use crate::domain::applications::usage::{ReadProtocol, Usage};
 
@@ -40,20 +40,28 @@ impl PastRead {
     }
 }
 
+/// A recorded read of a process.
+#[derive(Clone, Copy)]
+pub(super) struct AssignedRead<'a> {
+    pub(super) read: &'a PastRead,
+    /// Whether a replica at the same address may have made it, and this process an earlier one.
+    pub(super) is_shared: bool,
+}
+
 /// The recorded reads of the running processes.
 #[derive(Default)]
 pub(super) struct AssignedReads<'a> {
     /// The reads by the index of their process.
-    pub(super) by_process: HashMap<usize, Vec<&'a PastRead>>,
+    pub(super) by_process: HashMap<usize, Vec<AssignedRead<'a>>>,
     /// The configs that one of several clients at an address may hold without listening.
     pub(super) ambiguous: BTreeSet<ItemName>,
 }
 
 /// Finds the running process that made each read. The reads of other clients are left out.
-pub(super) fn assign<'a>(running: &[ClientProcess], all: &'a [PastReads]) -> AssignedReads<'a> {
+pub(super) fn assign<'a>(running: &[&ClientProcess], all: &'a [PastReads]) -> AssignedReads<'a> {
     let mut by_address = HashMap::<_, Vec<_>>::new();
     let mut by_connection = HashMap::new();
-    for (index, process) in running.iter().enumerate() {
+    for (index, process) in running.iter().copied().enumerate() {
         by_address.entry(&*process.identity.address).or_default().push((index, process));
         by_connection.extend(process.channels.iter().map(|it| (it.id, (index, it.is_open()))));
     }
@@ -61,7 +69,9 @@ pub(super) fn assign<'a>(running: &[ClientProcess], all: &'a [PastReads]) -> Ass
     for PastReads { reader, reads } in all {
         if let Some(&(index, is_open)) = reader.connection.and_then(|it| by_connection.get(&it)) {
             // An open connection reports its own reads.
-            assigned.by_process.entry(index).or_default().extend(reads.iter().filter(|_| !is_open));
+            let own = reads.iter().filter(|_| !is_open);
+            let own = own.map(|read| AssignedRead { read, is_shared: false });
+            assigned.by_process.entry(index).or_default().extend(own);
             continue;
         }
         let neighbors = by_address.get(&*ip::canonical(&reader.client.address));
@@ -83,7 +93,8 @@ pub(super) fn assign<'a>(running: &[ClientProcess], all: &'a [PastReads]) -> Ass
         let namesakes =
             by_rank.values().flatten().filter(|_| !reader.client.application.is_empty());
         let replicas: Vec<_> = best.iter().chain(namesakes).collect();
-        if replicas.len() > 1 {
+        let has_replicas = replicas.len() > 1;
+        if has_replicas {
             assigned.ambiguous.extend(replicas.iter().flat_map(|(_, it)| unheard(it, reads)));
         }
         for (index, process) in best {
@@ -91,6 +102,12 @@ pub(super) fn assign<'a>(running: &[ClientProcess], all: &'a [PastReads]) -> Ass
             let first = first_connection(process).filter(|_| reader.is_grpc);
             let own =
                 reads.iter().filter(|it| first.is_none_or(|first| first.opened_ms <= it.last_ms));
+            // The process's own later reads are on its open connections, which report them.
+            let connected_ms = last_connected_ms(process).filter(|_| reader.is_grpc);
+            let own = own.map(|read| AssignedRead {
+                read,
+                is_shared: has_replicas || connected_ms.is_some_and(|ms| ms < read.last_ms),
+            });
             assigned.by_process.entry(index).or_default().extend(own);
         }
     }
@@ -143,12 +160,16 @@ fn is_same_client(channel: &ReportedChannel, reader: &PastReader) -> bool {
 
 /// Returns the connection on which a process read its configs at its start, if a node still knows it.
 fn first_connection(process: &ClientProcess) -> Option<&ReportedChannel> {
-    let has_configs = |it: &&ReportedChannel| {
-        it.kind.is_grpc() && it.allowed().any(|(item, ..)| item.kind == ClientItemKind::Config)
-    };
-    let oldest = process.channels.iter().filter(has_configs).min_by_key(|it| it.opened_ms)?;
+    let connections = process.channels.iter().filter(|it| it.kind.is_grpc() && it.has_configs());
+    let oldest = connections.min_by_key(|it| it.opened_ms)?;
     let has_read = oldest.allowed().any(|(_, _, since_ms)| since_ms.is_some());
     (has_read && !oldest.is_resumed).then_some(oldest)
+}
+
+/// Returns the time at which a process opened the newest of its open connections that have configs.
+fn last_connected_ms(process: &ClientProcess) -> Option<u64> {
+    let open = process.channels.iter().filter(|it| it.is_open() && it.kind.is_grpc());
+    open.filter(|it| it.has_configs()).map(|it| it.opened_ms).max()
 }
 
 /// Iterates over the existing configs that a process listens to.

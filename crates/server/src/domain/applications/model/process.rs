@@ -14,7 +14,7 @@ use crate::domain::applications::application::Application;
 use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
 use crate::domain::applications::config_client::{ClientEnd, ConfigClient, EndKind, HeldContent};
 use crate::domain::applications::frameworks::is_dubbo;
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::applications::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
 use crate::domain::applications::sdk;
 
 /// A channel from any node's report.
@@ -41,6 +41,10 @@ impl ReportedChannel {
         let since = |at: usize| self.since_ms.get(at).copied().filter(|ms| *ms > 0);
         let all = self.uses.iter().enumerate().map(move |(at, it)| (&it.0.name, &it.1, since(at)));
         all.filter(|(_, used, _)| used.status != ItemStatus::Denied)
+    }
+
+    pub(crate) fn has_configs(&self) -> bool {
+        self.allowed().any(|(item, ..)| item.kind == ClientItemKind::Config)
     }
 
     /// Iterates over the services that it registers or has registered.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::domain::applications::model::holdings::HoldingGap;
+pub use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::safe_changes::events::event::EventKey;
 
 /// The running applications that a change may not reach.

@@ -9,9 +9,8 @@ use quorate_core::store::State;
 use super::notes::OtherDefinition;
 use super::subject::{ChangeSummary, MAX_DEFINITION_BYTES, definition_bytes};
 use crate::domain::applications::held_version;
-use crate::domain::applications::model::holdings::{
-    HolderGroup, HoldingGap, HoldingMode, VersionId,
-};
+use crate::domain::applications::model::holdings::{HolderGroup, HoldingMode, VersionId};
+use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::KeyDefinition;
 
 /// Parses each held version once, however many applications hold it.

@@ -13,6 +13,9 @@ pub(super) fn add_clients(report: &mut ProblemReport, found: ClientFindings) {
     if found.silent_nodes > 0 {
         report.add_gap(GapReason::NoResponse, &[ProblemCheck::Clients]);
     }
+    if found.is_overloaded {
+        report.add_gap(GapReason::TimedOut, &[ProblemCheck::Clients]);
+    }
     if found.is_cut {
         report.add_gap(GapReason::Truncated, &[ProblemCheck::Clients]);
     }

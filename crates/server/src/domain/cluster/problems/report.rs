@@ -136,6 +136,7 @@ pub(super) enum GapReason {
     Stale,
     Truncated,
     NotPermitted,
+    Internal,
 }
 
 impl GapReason {
@@ -146,6 +147,7 @@ impl GapReason {
             Self::Stale => "this node is not ready or has no leader, so its data may be stale",
             Self::Truncated => "there are too many findings to list",
             Self::NotPermitted => "you do not have permission to read them",
+            Self::Internal => "an internal error occurred; see the node's log",
         }
     }
 }

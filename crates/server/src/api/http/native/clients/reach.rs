@@ -1,19 +1,25 @@
 //! Reports the applications that a change does not reach, and the keys that a client has received.
 
+use std::collections::BTreeSet;
+
 use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
 
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
+use crate::api::http::native::pipeline::reply::{
+    Json, NativeResult, bad_request, scan_failed, survey_failed,
+};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::body;
 use crate::api::native_types::reach::{
     MAX_REACH_CONFIGS, MAX_REACH_REVISIONS, ReachDraft, ReachRequest,
 };
 use crate::api::params;
+use crate::api::state::ScanError;
+use crate::auth::Action;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
-use crate::domain::applications::clients::ClientFilter;
-use crate::domain::applications::model::holdings;
+use crate::domain::applications::clients::{self, ClientFilter};
+use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::applications::reach;
 use crate::domain::applications::reach::notes::ReachReport;
 use crate::domain::applications::reach::subject::{DraftContent, ReachSubject};
@@ -43,11 +49,24 @@ pub(crate) async fn of_change(request: NativeRequest) -> NativeResult<Json<Reach
         caller.authorize_masked(key)?;
     }
     let state = request.snapshot();
-    let holders = holdings::around(&app.node, &caller, &subject.keys(&state, &caller)).await;
+    let holders = reach::find_holders(&app.node, &caller, &subject.keys(&state, &caller)).await;
+    let holders = holders.map_err(survey_failed)?;
     let report = app.scan_documents(move |_, _| {
         reach::report(&state, &caller, &subject, holders, deadline.into_std())
     });
-    request.reply(&report.await.map_err(scan_failed)?)
+    let overloaded = |incomplete| ReachReport { incomplete, ..ReachReport::default() };
+    request.reply(&or_incomplete(report.await, overloaded)?)
+}
+
+/// Replaces the result of a scan that found no slot with one that is marked incomplete.
+fn or_incomplete<T>(
+    scanned: Result<T, ScanError>,
+    incomplete: impl FnOnce(BTreeSet<HoldingGap>) -> T,
+) -> NativeResult<T> {
+    match scanned {
+        Err(ScanError::Overloaded) => Ok(incomplete([HoldingGap::Overloaded].into())),
+        result => result.map_err(scan_failed),
+    }
 }
 
 fn parse_subject(bytes: &[u8]) -> NativeResult<ReachSubject> {
@@ -106,14 +125,19 @@ pub(crate) async fn keys(request: NativeRequest) -> NativeResult<Json<ReceivedKe
         ..ClientFilter::default()
     };
     let actor = parameters.is_reveal()?.then(|| request.actor());
-    let holders = received_keys::find_holders(&app.node, request.caller(), filter).await;
+    let holders = clients::find_holders(&app.node, request.caller(), filter).await;
+    let holders = holders.map_err(survey_failed)?;
     let state = request.snapshot();
     let deadline = app.deadline().into_std();
     let listed = app.scan_documents(move |app, _| {
         let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
         received_keys::list(&state, holders, auditor.as_ref(), deadline)
     });
-    request.reply(&listed.await.map_err(scan_failed)?)
+    let overloaded = |incomplete| ReceivedKeys { incomplete, ..ReceivedKeys::default() };
+    let listed = or_incomplete(listed.await, overloaded)?;
+    // An application can hold configs of any namespace.
+    let is_filtered = !request.caller().reads_every_config(Action::Read, None, None);
+    request.reply(&ReceivedKeys { is_filtered, ..listed })
 }
 
 #[cfg(test)]

@@ -1,43 +1,62 @@
 //! Lists the listeners of a config or at a client address.
 
+use std::collections::BTreeSet;
+
 use quorate_core::key::GroupKey;
 use serde::Serialize;
 
 use crate::api::http::native::clients::closest_match;
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, survey_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
 use crate::domain::ListSlice;
+use crate::domain::applications::known_clients::{
+    self, DescribedListeners, KnownClientsQuery, ListenerFacts,
+};
+use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::listener_clients::{
-    self, AddressListeners, ConfigListener, ListenerFacts, ListeningClient,
+    self, AddressListeners, ConfigListener, ListeningClient,
 };
 
 /// Default and maximum number of clients per response.
 const CLIENT_LIMITS: (usize, usize) = (1000, 10_000);
 
-/// Lists the clients that listen to one config.
+/// Lists the listeners of one config, and on request its other running clients.
 pub(crate) async fn of_config(request: NativeRequest) -> NativeResult<Json<ConfigListenerPage>> {
     let app = &request.app;
     let caller = request.caller();
     let parameters = &request.parameters()?;
     let key = caller.authorize(parameters.key()?)?;
     let max = parameters.number("limit", CLIENT_LIMITS.0, CLIENT_LIMITS.1)?;
+    let has_all = parameters.choice("all", [("false", false), ("true", true)])?;
     let (all, unreachable_nodes) = listener_clients::list_all(&app.node, &key, max).await;
     let listener = |(node, client)| ConfigListener { key: GroupKey::clone(&key), node, client };
-    let listeners: Vec<_> = all.clients.into_iter().map(listener).collect();
-    let facts = listener_clients::facts(&app.node, caller, &listeners).await;
-    let clients: Vec<_> =
-        listeners.into_iter().zip(facts).map(|(it, facts)| row(it, facts)).collect();
+    let listeners = all.clients.into_iter().map(listener).collect();
+    let query = has_all.then(|| KnownClientsQuery {
+        key: key.clone(),
+        total: all.total,
+        current: all.current,
+        limit: max,
+    });
+    let described = known_clients::describe(&app.node, caller, listeners, query).await;
+    let DescribedListeners { listeners, known, gaps } = described.map_err(survey_failed)?;
+    let clients: Vec<_> = listeners.into_iter().map(|(it, facts)| row(it, facts)).collect();
     let is_missing = listener_clients::is_missing(&app.node, &key);
-    let suggestion =
-        if is_missing && all.total > 0 { closest_match(&request, &key).await? } else { None };
+    // The suggestion is only a hint, so a busy node must not fail a dry run for it.
+    let suggestion = if is_missing && all.total > 0 {
+        closest_match(&request, &key).await.unwrap_or_default()
+    } else {
+        None
+    };
     request.reply(&ConfigListenerPage {
         total: all.total,
         current: all.current,
         silent_nodes: unreachable_nodes,
         is_cut: clients.len() < all.total,
         clients,
+        known,
+        incomplete: gaps,
         is_missing,
         suggestion,
     })
@@ -56,6 +75,9 @@ pub(crate) struct ListenerPage {
     is_cut: bool,
     /// Number of nodes that did not respond.
     silent_nodes: usize,
+    /// The reasons why names or gray releases may be missing. Omitted if there are none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    incomplete: BTreeSet<HoldingGap>,
 }
 
 /// One listener of one config.
@@ -84,8 +106,9 @@ pub(crate) async fn at_address(request: NativeRequest) -> NativeResult<Json<List
     let AddressListeners { listeners, is_cut, unreachable_nodes } =
         listener_clients::at_address(&app.node, caller, address.trim(), namespace.as_ref()).await;
     let ListSlice { total, items, next } = ListSlice::select(listeners, skip, limit);
-    let facts = listener_clients::facts(&app.node, caller, &items).await;
-    let rows = items.into_iter().zip(facts).map(|(it, facts)| {
+    let described = known_clients::describe(&app.node, caller, items, None).await;
+    let DescribedListeners { listeners, gaps, .. } = described.map_err(survey_failed)?;
+    let rows = listeners.into_iter().map(|(it, facts)| {
         let is_missing = listener_clients::is_missing(&app.node, &it.key);
         ListenerRow { config: (&it.key).into(), client: row(it, facts), is_missing }
     });
@@ -96,6 +119,7 @@ pub(crate) async fn at_address(request: NativeRequest) -> NativeResult<Json<List
         next,
         is_cut,
         silent_nodes: unreachable_nodes,
+        incomplete: gaps,
     })
 }
 
@@ -125,6 +149,7 @@ pub(crate) mod docs {
             CLIENT_LIMITS,
             "Maximum number of clients to return. Outdated clients are listed first.",
         ))
+        .param(Param::flag("all", "Also list the running clients that do not listen, in known"))
         .response(200, "The current listeners")
     }
 

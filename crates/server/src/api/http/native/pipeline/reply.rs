@@ -13,6 +13,7 @@ use crate::api::http::response::budget::json_within_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response};
 use crate::api::state::{App, ScanError};
+use crate::domain::applications::model::survey::SurveyFailure;
 use crate::domain::operation::error::OperationError;
 
 /// The result of a handler, or of one of its steps.
@@ -113,4 +114,8 @@ pub(crate) fn scan_failed(reason: ScanError) -> EarlyResponse {
         ScanError::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     };
     error_response(status, &reason.to_string())
+}
+
+pub(crate) fn survey_failed(failure: SurveyFailure) -> EarlyResponse {
+    error_response(StatusCode::INTERNAL_SERVER_ERROR, &failure.to_string())
 }

@@ -104,7 +104,7 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
              them, an administrator can resume the rollout."
                 .to_owned()
         }
-        WaitReason::Starting => "Waiting for the leader.".to_owned(),
+        WaitReason::Starting => "Starting.".to_owned(),
     };
     if !is_author_permitted(context.state, rollout) {
         message += " The rollout will not start unless its author's access is restored.";

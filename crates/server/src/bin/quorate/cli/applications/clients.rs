@@ -13,9 +13,13 @@ use quorate::domain::applications::clients::{
     ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus, ProcessEnd,
 };
 use quorate::domain::applications::config_client::EndKind;
+use quorate::domain::applications::reach::notes::HoldingGap;
+use quorate::domain::applications::received_keys::HoldingState;
 use serde::Serialize;
 
 use self::services::RegisteredServices;
+use super::known_clients::state_name;
+use super::reach::describe_gaps;
 use crate::cli::args::data::{LimitFlag, parameter};
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
@@ -162,9 +166,12 @@ fn gaps(page: &ClientPage) -> String {
         let nodes = pluralize(page.silent_nodes, "node");
         text += &format!("{nodes} did not respond; the result may be incomplete\n");
     }
-    if page.is_cut {
+    if page.is_cut && !page.incomplete.contains(&HoldingGap::Overloaded) {
         text += "a size limit left out clients or suggestions; search for one IP address\n";
     }
+    let mut others = page.incomplete.clone();
+    others.retain(|it| page.silent_nodes == 0 || *it != HoldingGap::NoResponse);
+    text.extend(describe_gaps(&others).map(|it| format!("the result may be incomplete: {it}\n")));
     text
 }
 
@@ -181,6 +188,9 @@ async fn show(ctx: &CommandContext, client: &str) -> Result<String> {
     // `--namespace` does not apply, because the client's mistake may be its namespace.
     let page: ClientPage =
         ctx.server.get_json(&format!("{PATH}?client={}", encoded(client))).await?;
+    if page.incomplete.contains(&HoldingGap::Overloaded) {
+        bail!("cannot show client {client:?}: {}; try again", gaps(&page).trim_end());
+    }
     if page.clients.is_empty() {
         let text = format!(
             "client {client:?} not found. Search with `quorate client list TEXT`. If the application \
@@ -254,6 +264,9 @@ fn item_facts(it: &ClientItem) -> Vec<String> {
         (Some(held), Some(current)) if held != current => {
             Some(format!("holds revision {held}, current {current}"))
         }
+        (Some(held), None) if it.state == Some(HoldingState::Outdated) => {
+            Some(format!("holds revision {held}, which was deleted"))
+        }
         (Some(held), _) => Some(format!("revision {held}")),
         (None, Some(current)) => Some(format!("does not hold revision {current}")),
         (None, None) => matches!(it.status, ItemStatus::Absent | ItemStatus::Missing)
@@ -263,6 +276,7 @@ fn item_facts(it: &ClientItem) -> Vec<String> {
     let facts = [
         state,
         reads_once.then(|| "does not listen".to_owned()),
+        it.last_read_ms.map(|ms| format!("last read at {}", iso8601_seconds(ms))),
         it.gray_release.as_ref().map(|name| format!("gray release {name}")),
         it.is_routine.then(|| "routine lookup of a framework".to_owned()),
         it.suggestion.as_ref().map(|it| format!("the closest match is {}", it.item)),
@@ -279,10 +293,12 @@ fn item_row(client: &ClientRow, it: &ClientItem) -> Vec<String> {
         _ => item_facts(it).join("; "),
     };
     let has_ended = client.end.is_some() && it.relation == ItemRelation::Registers;
-    let status = if has_ended && it.status == ItemStatus::Ok {
-        "ENDED".to_owned()
-    } else {
-        plain_text(&it.status).to_uppercase()
+    let status = match (it.status, it.state) {
+        (ItemStatus::Ok, _) if has_ended => "ENDED".to_owned(),
+        (ItemStatus::Ok, Some(state @ (HoldingState::Outdated | HoldingState::Unknown))) => {
+            state_name(state).to_uppercase()
+        }
+        (status, _) => plain_text(&status).to_uppercase(),
     };
     row([plain_text(&it.item.kind), it.item.to_string(), plain_text(&it.relation), status, detail])
 }

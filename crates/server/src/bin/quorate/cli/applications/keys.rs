@@ -3,11 +3,13 @@
 use anyhow::{Result, bail};
 use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
+use quorate::domain::applications::reach::notes::HoldingGap;
 use quorate::domain::applications::received_keys::{
-    ReceivedConfig, ReceivedContent, ReceivedKey, ReceivedKeys, ReceiverGroup,
+    HoldingState, ReceivedConfig, ReceivedContent, ReceivedKey, ReceivedKeys, ReceiverGroup,
 };
 use quorate::domain::config::masking::view::HiddenReason;
 
+use super::known_clients::state_name;
 use super::reach::{config_name, describe_gaps};
 use crate::cli::context::CommandContext;
 use crate::client::response::{Received, error_status};
@@ -25,6 +27,9 @@ pub(super) async fn show(ctx: &CommandContext, client: &str, is_revealed: bool) 
             }
             result => result?,
         };
+    if keys.incomplete.contains(&HoldingGap::Overloaded) {
+        bail!("the list is incomplete, because the node is busy with other queries; try again");
+    }
     if let Some(gaps) = describe_gaps(&keys.incomplete) {
         print_error(&format!("warning: the list may be incomplete: {gaps}"));
     }
@@ -34,6 +39,12 @@ pub(super) async fn show(ctx: &CommandContext, client: &str, is_revealed: bool) 
             "no running client {client:?}{} holds a configuration that you may read. Search with \
              `quorate client list TEXT`",
             scope.unwrap_or_default()
+        );
+    }
+    if keys.is_filtered {
+        print_error(
+            "note: the list may be partial: a configuration that you may not read can also define \
+             these keys",
         );
     }
     let groups: Vec<_> = keys.groups.iter().map(format_group).collect();
@@ -62,6 +73,9 @@ fn format_group(ReceiverGroup { application, addresses, configs, keys }: &Receiv
 fn status(config: &ReceivedConfig) -> String {
     let mut facts =
         vec![if config.is_listening { "listens" } else { "does not listen" }.to_owned()];
+    let is_behind =
+        |it: &HoldingState| matches!(it, HoldingState::Outdated | HoldingState::Unknown);
+    facts.extend(config.state.filter(is_behind).map(|it| state_name(it).to_owned()));
     let last_read = config.last_read_ms.map(iso8601_seconds);
     facts.extend(last_read.map(|time| format!("last read at {time}; may still hold it")));
     facts.extend(config.gray_release.as_ref().map(|name| format!("gray release {name}")));

@@ -51,13 +51,20 @@ impl CommandContext {
     }
 
     /// Fetches and prints the notes, once per command. Returns them if the server provided them.
-    pub(in crate::cli) async fn note_reach(
-        &self,
-        mut request: ReachRequest,
-    ) -> Option<ReachReport> {
+    pub(in crate::cli) async fn note_reach(&self, request: ReachRequest) -> Option<ReachReport> {
         if self.has_noted_reach.swap(true, Ordering::Relaxed) {
             return None;
         }
+        let report = self.fetch_reach(request).await?;
+        for line in lines(&report) {
+            // A client chooses its name, which must not start a line of its own.
+            print_error(&format!("note: {}", line.replace('\n', "\\n")));
+        }
+        Some(report)
+    }
+
+    /// Fetches the notes, and prints only a failure.
+    pub(super) async fn fetch_reach(&self, mut request: ReachRequest) -> Option<ReachReport> {
         let mut path = PATH.to_owned();
         let is_cut = match &mut request {
             ReachRequest::Configs(all) => cut(all, MAX_REACH_CONFIGS)?,
@@ -72,10 +79,6 @@ impl CommandContext {
         let reason = match timeout(TIMEOUT, self.server.post_json(&path, &request)).await {
             Ok(Ok::<ReachReport, _>(mut report)) => {
                 report.incomplete.extend(is_cut.then_some(HoldingGap::Limit));
-                for line in lines(&report) {
-                    // A client chooses its name, which must not start a line of its own.
-                    print_error(&format!("note: {}", line.replace('\n', "\\n")));
-                }
                 return Some(report);
             }
             // The server is older, or the user may see no clients.
@@ -127,7 +130,7 @@ fn lines(report: &ReachReport) -> Vec<String> {
         let notes = joined(notes, it.total_other_definitions);
         defined.extend(notes.map(|notes| format!("{name} also gets {notes}")));
     }
-    let mut all = limited(unheard, "do not listen; see `quorate config listeners NAME --json`");
+    let mut all = limited(unheard, "do not listen; see `quorate config listeners NAME`");
     all.extend(limited(
         defined,
         "get a changed key more than once; see `quorate client show NAME --keys`",
@@ -185,6 +188,7 @@ pub(super) fn describe_gaps(gaps: &BTreeSet<HoldingGap>) -> Option<String> {
         HoldingGap::SharedAddress => "several clients at one address cannot be told apart",
         HoldingGap::UnknownKeys => "a configuration's keys are hidden, invalid or no longer stored",
         HoldingGap::NotPermitted => "listing a configuration's clients needs read permission",
+        HoldingGap::Overloaded => "the node is busy with other queries",
         HoldingGap::Limit => "a limit left out clients or keys",
     });
     (!gaps.is_empty()).then(|| reasons.collect::<Vec<_>>().join("; "))

@@ -153,9 +153,10 @@ pub(in crate::cli) enum ConfigCommand {
         #[command(flatten)]
         limit: LimitFlag,
     },
-    /// List the clients that listen to a configuration
+    /// List the running clients that have a configuration, and whether each is current
     Listeners(ConfigNameArg),
-    /// Show when a configuration was last read, and by which clients
+    /// Show the past use of a configuration, including by clients that have stopped. For the
+    /// versions that running clients have, use `config listeners`
     #[command(alias = "usage")]
     Readers {
         #[command(flatten)]

@@ -13,6 +13,7 @@ use serde_json::json;
 use super::args::{PublishArgs, content_type};
 use super::diff::masked_diff::LocalSide;
 use super::keys;
+use crate::cli::applications::known_clients;
 use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::submit::plan::AtomicPlan;
@@ -157,10 +158,13 @@ pub(super) async fn report(
                 listeners.clients.iter().filter_map(|it| it.facts.gray_release.as_deref());
             let held_back = releases.filter(|it| *it != ROLLOUT).count();
             let clients = listeners.total.saturating_sub(held_back);
+            let gaps = known_clients::gaps(&listeners);
+            let gaps =
+                gaps.map(|it| format!(" (the count is incomplete: {it})")).unwrap_or_default();
             let text = DryRunText {
                 preview: diff,
                 noun: "publish",
-                effect: &format!("{} would be notified", pluralize(clients, "client")),
+                effect: &format!("{} would be notified{gaps}", pluralize(clients, "client")),
                 changes: 1,
                 json: json!({"difference": diff, "clients": clients}),
             };
@@ -183,10 +187,15 @@ fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
 }
 
 /// Returns the clause about the clients that received a change, or "" if the command did not wait.
+/// The server counts a client once for each configuration, which makes one delivery.
 pub(super) fn delivery(result: &ChangesResult) -> String {
     let delivery = result.listeners.as_ref().map(|it| {
         let held_back = held_back(result).map(|text| format!("; {text}")).unwrap_or_default();
-        format!("; received by {} of {} clients{held_back}", it.reached, it.total)
+        if result.changes > 1 {
+            format!("; {} of {} deliveries completed{held_back}", it.reached, it.total)
+        } else {
+            format!("; received by {} of {} clients{held_back}", it.reached, it.total)
+        }
     });
     delivery.unwrap_or_default()
 }
@@ -196,6 +205,10 @@ pub(super) fn held_back(result: &ChangesResult) -> Option<String> {
     let delivery = result.listeners.as_ref().filter(|it| it.held_back > 0)?;
     let names = Vec::from_iter(delivery.gray_releases.iter().map(String::as_str));
     let noun = if names.len() == 1 { "release" } else { "releases" };
-    let clients = pluralize(delivery.held_back, "client");
-    Some(format!("{clients} held back by gray {noun} {}", names.join(", ")))
+    let held = match delivery.held_back {
+        count if result.changes <= 1 => pluralize(count, "client"),
+        1 => "1 delivery".to_owned(),
+        count => format!("{count} deliveries"),
+    };
+    Some(format!("{held} held back by gray {noun} {}", names.join(", ")))
 }

@@ -86,9 +86,15 @@ fn state_name(state: RolloutState) -> String {
 
 fn step_status(rollout: &RolloutView) -> String {
     let mut parts = vec![format!("Step {}", position(rollout))];
-    parts.extend(
-        rollout.clients.map(|it| format!("{} of {} clients updated", it.updated, it.total)),
-    );
+    // A canary that has crashed no longer counts as updated, so the count would hide it.
+    let failing = rollout.gates.iter().filter(|it| !it.has_passed());
+    let lost: Vec<_> = failing.flat_map(|it| &it.lost_addresses).map(String::as_str).collect();
+    if lost.is_empty() {
+        let clients = rollout.clients;
+        parts.extend(clients.map(|it| format!("{} of {} clients updated", it.updated, it.total)));
+    } else {
+        parts.push(format!("lost {}", lost.join(" and ")));
+    }
     let gates = rollout.gates.iter();
     parts.extend(gates.map(|gate| format!("{} gate {}", gate.kind, plain_text(&gate.status))));
     parts.extend(rollout.bake_ends.map(|time| format!("baking until {}", iso8601(time))));

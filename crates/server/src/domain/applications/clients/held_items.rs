@@ -1,0 +1,49 @@
+//! Completes the items of a client with the configs that its running processes hold.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::grouping::ClientGroup;
+use super::row::ClientItem;
+use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::applications::model::holdings::{HeldConfig, Holder, HoldingMode};
+
+/// Gives each config the version of the client's process that is furthest behind, and adds the
+/// configs that only the usage records know.
+pub(super) fn add(groups: &mut [ClientGroup], holders: &[Holder<'_>]) {
+    let mut by_client = HashMap::<_, BTreeMap<_, &HeldConfig>>::new();
+    for Holder { process, configs } in holders {
+        let all = by_client.entry(process.client_id()).or_default();
+        for (key, held) in configs {
+            let worst = all.entry(ItemName::new(key)).or_insert(held);
+            if held.holding < worst.holding {
+                *worst = held;
+            }
+        }
+    }
+    for group in groups {
+        let Some(mut held) = by_client.remove(&group.id) else { continue };
+        let mut items = group.items.to_vec();
+        for item in items.iter_mut().filter(|it| it.relation != ItemRelation::Writes) {
+            if let Some(held) = held.remove(&item.item) {
+                set_version(item, held);
+            }
+        }
+        for (name, held) in held.into_iter().filter(|(_, it)| !it.holding.is_empty()) {
+            let listens = held.holding.mode == HoldingMode::Listens;
+            let relation = if listens { ItemRelation::Listens } else { ItemRelation::Reads };
+            let mut item = ClientItem::new(name, relation, ItemStatus::Ok);
+            set_version(&mut item, held);
+            items.push(item);
+        }
+        items.sort_by_key(ClientItem::rank);
+        group.items = items.into();
+    }
+}
+
+fn set_version(item: &mut ClientItem, held: &HeldConfig) {
+    item.state = Some(held.holding.state).filter(|_| !held.holding.is_empty());
+    item.revision = held.holding.version.revision;
+    item.current_revision = held.current_revision;
+    item.gray_release.clone_from(&held.gray_release);
+    item.last_read_ms = held.last_read_ms;
+}

@@ -48,18 +48,28 @@ async function openConnection(server, module, identity) {
 export async function startProcess(server, service, ip, options = {}) {
   const { namespace = "public", listens = [], reads = [], calls = [], version } = options;
   const identity = { ip, version, token: options.token ?? (await server.logIn()) };
-  const config = await openConnection(server, "config", identity);
-  for (const dataId of [...listens, ...reads]) {
-    const key = { tenant: namespace, group: GROUP, dataId };
-    const md5 = (await config.call("ConfigQuery", key)).md5 ?? "";
-    if (listens.includes(dataId))
-      await config.call("ConfigBatchListen", { listen: true, configListenContexts: [{ ...key, md5 }] });
-  }
-  const naming = await openConnection(server, "naming", identity);
-  const key = (serviceName) => ({ namespace, groupName: GROUP, serviceName });
-  const instance = { ip, port: 8080 };
-  const registered = await naming.call("Instance", { ...key(service), type: "registerInstance", instance });
-  assert.equal(registered.resultCode, 200, registered.message);
-  for (const name of calls) await naming.call("SubscribeService", { ...key(name), subscribe: true, clusters: "" });
-  return { kill: () => [config, naming].forEach((it) => it.close()) };
+  const md5s = new Map();
+  const connections = [];
+  const kill = () => connections.splice(0).forEach((it) => it.close());
+  /** Opens both connections. Like an SDK that reconnects, it reads no config a second time. */
+  const connectAll = async () => {
+    kill();
+    const config = await openConnection(server, "config", identity);
+    connections.push(config);
+    for (const dataId of [...listens, ...reads]) {
+      const key = { tenant: namespace, group: GROUP, dataId };
+      if (!md5s.has(dataId)) md5s.set(dataId, (await config.call("ConfigQuery", key)).md5 ?? "");
+      const configListenContexts = [{ ...key, md5: md5s.get(dataId) }];
+      if (listens.includes(dataId)) await config.call("ConfigBatchListen", { listen: true, configListenContexts });
+    }
+    const naming = await openConnection(server, "naming", identity);
+    connections.push(naming);
+    const key = (serviceName) => ({ namespace, groupName: GROUP, serviceName });
+    const instance = { ip, port: 8080 };
+    const registered = await naming.call("Instance", { ...key(service), type: "registerInstance", instance });
+    assert.equal(registered.resultCode, 200, registered.message);
+    for (const name of calls) await naming.call("SubscribeService", { ...key(name), subscribe: true, clusters: "" });
+  };
+  await connectAll();
+  return { kill, reconnect: connectAll };
 }

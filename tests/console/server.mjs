@@ -33,9 +33,9 @@ async function instance() {
 
 export const BINARY = process.env.QUORATE_BINARY ?? "target/debug/quorate";
 
-/** Starts one node in its own directory, on ephemeral ports. */
-async function node(data, flags) {
-  const listen = ["--http-listen", "--grpc-listen", "--peer-listen"].flatMap((flag) => [flag, "127.0.0.1:0"]);
+/** Starts one node in its own directory, on ephemeral ports or on those of its previous run. */
+async function node(data, flags, previous = {}) {
+  const listen = ["http", "grpc", "peer"].flatMap((it) => [`--${it}-listen`, `127.0.0.1:${previous[it] ?? 0}`]);
   const child = spawn(BINARY, ["serve", "--data-dir", data, ...listen, ...flags], {
     stdio: ["ignore", "ignore", "inherit"],
   });
@@ -47,7 +47,12 @@ async function node(data, flags) {
     child.kill();
     return ended;
   };
-  return { address, grpc: `http://127.0.0.1:${ports.grpc}`, peer: `127.0.0.1:${ports.peer}`, pid: child.pid, stop };
+  const restart = async () => {
+    await stop();
+    return node(data, flags, ports);
+  };
+  const grpc = `http://127.0.0.1:${ports.grpc}`;
+  return { address, grpc, peer: `127.0.0.1:${ports.peer}`, pid: child.pid, stop, restart };
 }
 
 /** Starts a cluster from QUORATE_BINARY, or from the debug build by default. `flags` apply to the first node only. */
@@ -95,7 +100,14 @@ export async function start(size = 1, flags = [], sharedFlags = []) {
       return (await promisify(execFile)(BINARY, [group, "--server", address, ...args], { env })).stdout;
     },
     /** Process IDs, in node order. */
-    pids: nodes.map((it) => it.pid),
+    get pids() {
+      return nodes.map((it) => it.pid);
+    },
+    /** Restarts the first node. */
+    async restart() {
+      nodes[0] = await nodes[0].restart();
+      await until("a login", logIn);
+    },
     request,
     logIn,
     /** A listening port for instances registered at 127.0.0.1. */

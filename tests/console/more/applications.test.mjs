@@ -45,7 +45,7 @@ test("Search leads to an application with its processes, versions, dependencies,
   await row(
     page,
     "Configurations",
-    /limits\.yml.*Holds revision \d+, current \d+ · Does not listen.*10\.7\.0\.1/,
+    /limits\.yml.*Outdated · Holds revision \d+, current \d+ · Does not listen.*10\.7\.0\.1/,
   ).waitFor();
   await row(page, "Configurations", /shop\.yml.*Revision \d+ · Listens.*2 of 2/).waitFor();
   await row(page, "Services", /shop.*Healthy.*10\.7\.0\.1:8080.*10\.7\.0\.2:8080/).waitFor();
@@ -67,10 +67,12 @@ test("an instance and the links to the former Listeners and Readers tabs lead to
   await run("report", "10.7.0.4", { reads: ["shop.yml"] });
   for (const tab of ["listeners", "readers"]) {
     await page.goto(configUrl("shop.yml", `&tab=${tab}`));
-    await page.getByRole("row", { name: /shop.*10\.7\.0\.1.*2\.5\.1.*Up to date/ }).waitFor();
-    await page.getByRole("row", { name: /report.*Does not listen/ }).waitFor();
-    assert.equal(await page.getByRole("row", { name: "10.7.0.1" }).count(), 1);
+    const running = page.getByRole("table", { name: "Clients" });
+    await running.getByRole("row", { name: /shop.*10\.7\.0\.1.*Current.*Listens/ }).waitFor();
+    await running.getByRole("row", { name: /report.*Current.*Does not listen/ }).waitFor();
+    assert.equal(await running.getByRole("row", { name: "10.7.0.1" }).count(), 1);
   }
+  await page.getByRole("table", { name: "Past use" }).getByRole("row", { name: /10\.7\.0\.3.*2\.5\.1/ }).waitFor();
   await close();
 });
 

@@ -35,7 +35,7 @@ test("a listener of a misspelled data ID is reported with the closest match", as
   for (const tab of ["listeners", "content"]) {
     await page.goto(`/console/config?group=DEFAULT_GROUP&id=vets.yaml&tab=${tab}`);
     await page.getByRole("link", { name: "Did you mean vets.yml?" }).waitFor();
-    assert.equal(await page.getByText("Up to date").count(), 0);
+    assert.equal(await page.locator(".page .dot.good").count(), 0);
   }
   await close();
 });

@@ -1,4 +1,4 @@
-// Gray releases and listeners.
+// Gray releases.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -127,23 +127,4 @@ test("a release by tag is listed on the Gray releases page and promoted from the
   await row.waitFor({ state: "detached" });
   assert.equal(await receivedBy("tagged.txt", {}), "canary content");
   await close();
-});
-
-test("the Clients tab shows outdated clients", async () => {
-  await server.publish("behind.txt", "new", { type: "text" });
-  const clients = [await listen(server, "behind.txt", "10.3.0.1"), await listen(server, "behind.txt", "10.3.0.2")];
-  const { page, close } = await world.enter(configUrl("behind.txt"));
-  // A long-polling client updates too quickly to be observed as outdated.
-  await page.route("**/quorate/v1/configs/clients?*", async (route) => {
-    const response = await route.fetch();
-    const body = await response.json();
-    const late = (it) => ({ ...it, isCurrent: it.isCurrent && it.address !== "10.3.0.2" });
-    await route.fulfill({ response, json: { ...body, current: body.current - 1, clients: body.clients.map(late) } });
-  });
-  await tab(page, "Clients").click();
-  await page.getByRole("row", { name: "10.3.0.1" }).getByText("Up to date").waitFor();
-  await page.getByRole("row", { name: "10.3.0.2" }).getByText("Outdated").waitFor();
-  await page.getByText("Listeners up to date: 1 of 2.").waitFor();
-  await close();
-  await Promise.all(clients.map((it) => it.stop()));
 });

@@ -29,7 +29,11 @@ const AXE = { bypassCSP: true };
 
 const pool = (size) => `db.max-size: ${size}`;
 const keysUrl = (name) => `/console/client?name=${name}&tab=keys`;
-const unheard = (scope) => scope.getByRole("list", { name: "Applications that do not listen" }).getByRole("listitem");
+const UNHEARD = "Applications that do not listen";
+const DEFINED = "Other definitions of the changed keys";
+const PARTIAL = "a configuration that you may not read can also define these keys";
+const expand = (scope, title) => scope.locator("summary", { hasText: title }).click();
+const unheard = (scope) => scope.getByRole("list", { name: UNHEARD }).getByRole("listitem");
 const rows = (page, name) => page.getByRole("table", { name, exact: true }).locator("tbody tr");
 const row = (page, table, hasText) => rows(page, table).filter({ hasText });
 const settledNotes = (page) => page.locator(".reach-notes[aria-busy=false]").textContent();
@@ -79,6 +83,7 @@ test("the review shows both kinds of notes, and updates them after the user stop
   const { page, close } = await enterAs(world, "orders", configUrl("shared.yaml"), AXE);
   const requests = recordRequests(page, "/changes/reach");
   const form = await reviewEdit(page, "shared.yaml", pool(12));
+  for (const title of [UNHEARD, DEFINED]) await expand(form, title);
   await form.getByText(ALSO_GETS).waitFor();
   assert.match(await unheard(form).innerText(), /^orders does not listen to shared.yaml \(1 client: holds revision \d+/);
   await assertAccessible(page);
@@ -116,10 +121,12 @@ test("a deletion, an undo and a batch show the notes", async () => {
   const { page, close } = await world.enter(configUrl("shared.yaml"));
   const form = page.getByRole("dialog");
   await button(page, "Delete").click();
+  await expand(form, DEFINED);
   await form.getByText(ALSO_GETS).waitFor();
 
   await page.goto("/console/changes");
   await page.getByRole("row", { name: /shared\.yaml/ }).getByRole("button", { name: /Roll back|Undo/ }).first().click();
+  for (const title of [UNHEARD, DEFINED]) await expand(form, title);
   await form.getByText(ALSO_GETS).waitFor();
   // The other process still holds the content that the undo restores.
   assert.equal((await unheard(form).innerText()).match(/holds revision/g).length, 1);
@@ -128,6 +135,7 @@ test("a deletion, an undo and a batch show the notes", async () => {
   await write(page, editor(page, "shared.yaml"), pool(13));
   await navigateTo(page, "Changes");
   await page.getByRole("region").getByRole("button", { name: /Review/ }).click();
+  await expand(form, DEFINED);
   await form.getByText(ALSO_GETS).waitFor();
   await close();
 });
@@ -137,6 +145,7 @@ test("a promotion shows the notes of the target namespace", async () => {
   await button(page.getByRole("row", { name: "shared.yaml" }), "Promote keys…").click();
   const form = page.getByRole("dialog");
   await form.getByRole("checkbox", { name: "db.max-size" }).check();
+  await expand(form, DEFINED);
   await form.getByText("orders also gets db.max-size from public/DEFAULT_GROUP/orders.yaml").waitFor();
   assert.doesNotMatch(await form.innerText(), new RegExp(`ledger|${SECRET}`));
   await close();
@@ -146,32 +155,89 @@ test("a rollout's page shows the notes until the rollout is aborted", async () =
   const changes = [{ publish: { group: "DEFAULT_GROUP", dataId: "shared.yaml", content: pool(14) } }];
   const { id } = await postJson(world.server, "/quorate/v1/rollouts", { changes, notBefore: Date.now() + 3_600_000 });
   const { page, close } = await enterAs(world, "orders", `/console/rollout?rollout=${id}`);
+  await expand(page, DEFINED);
   await page.getByText(ALSO_GETS).waitFor();
   await postJson(world.server, `/quorate/v1/rollouts/${id}/abort`, {});
   await page.getByText(ALSO_GETS).waitFor({ state: "detached" });
   await close();
 });
 
-test("the Clients tab shows five applications at first, with their names as text", async () => {
-  const { page, close } = await world.enter(configUrl("wide.yaml", "&tab=clients"), { ...AXE, viewport: NARROW });
-  await button(page, "Show all 7").waitFor();
-  assert.equal(await unheard(page).count(), 5);
-  await button(page, "Show all 7").press("Enter");
-  await unheard(page).nth(6).waitFor();
+test("a note takes one line until it is expanded, and shows names as text", async () => {
+  const { page, close } = await world.enter(configUrl("wide.yaml"), { ...AXE, viewport: NARROW });
+  const form = await reviewEdit(page, "wide.yaml", "a: 2");
+  const summary = form.locator("summary", { hasText: `${UNHEARD} (7): ${MARKUP}` });
+  assert.ok((await summary.boundingBox()).height < 40);
+  assert.equal(await unheard(form).count(), 0);
+  await summary.press("Enter");
+  await unheard(form).nth(6).waitFor();
   await assertAccessible(page);
-  await unheard(page).getByRole("link", { name: MARKUP }).click();
+  assert.equal(await form.locator("img").count(), 0);
+  await page.goto(await unheard(form).getByRole("link", { name: MARKUP }).getAttribute("href"));
   await row(page, "Keys", "wide.yaml").waitFor();
   assert.equal(await page.locator(".page img").count(), 0);
+  await close();
+});
+
+/** Returns a file of 40 keys, two of which have this value. */
+const twoEdits = (value) => Array.from({ length: 40 }, (_, at) => `k${at}: ${at % 20 === 9 ? value : at}`).join("\n");
+
+/** Asserts that neither the viewport nor a scrolling ancestor clips a changed line, however the notes are shown. */
+async function assertEditsInView(form) {
+  const edits = form.locator(".cm-merge-b .cm-changedLine");
+  const isInView = (line) =>
+    new Promise((resolve) => new IntersectionObserver(([it]) => resolve(it.intersectionRatio > 0.99)).observe(line));
+  const inView = async () => Promise.all((await edits.all()).map((it) => it.evaluate(isInView)));
+  await form.getByText(`${DEFINED} (8)`).waitFor();
+  await edits.nth(1).waitFor();
+  assert.deepEqual(await inView(), [true, true]);
+  await form.locator(".reach-notes details").evaluateAll((all) => all.forEach((it) => (it.open = true)));
+  assert.deepEqual(await inView(), [true, true]);
+}
+
+test("both edits of a diff stay in view beside many notes on a laptop", async () => {
+  const { server } = world;
+  for (const namespaceId of ["draft", "crowd"]) await createNamespace(server, namespaceId);
+  await publish("common.yaml", twoEdits("promoted"), { namespaceId: "draft" });
+  const crowd = { namespaceId: "crowd" };
+  await publish("own.yaml", "k9: 1\nk29: 1", crowd);
+  for (const value of ["first", "second"]) await publish("common.yaml", twoEdits(value), crowd);
+  for (let at = 1; at <= 8; at++)
+    await run(`crowd-${at}`, `10.8.4.${at}`, { namespace: "crowd", reads: ["common.yaml"], listens: ["own.yaml"] });
+  // The policy adds a notice and four methods to the dialogs.
+  const policy = JSON.stringify({ rules: [{ approvals: 1 }] });
+  await publish("policy.json", policy, { ...crowd, groupName: "QUORATE", type: "json" });
+  const viewport = { width: 1280, height: 720 };
+  const { page, close } = await world.enter("/console/compare?ns=draft&with=crowd", { viewport });
+  const form = page.getByRole("dialog");
+  await button(page.getByRole("row", { name: "common.yaml" }), "Promote keys…").click();
+  for (const name of ["k9", "k29"]) await form.getByRole("checkbox", { name, exact: true }).check();
+  await assertEditsInView(form);
+
+  await page.goto("/console/changes?ns=crowd");
+  await page.getByRole("row", { name: /common\.yaml/ }).getByRole("button", { name: "Roll back" }).first().click();
+  await assertEditsInView(form);
+
+  await page.goto(configUrl("common.yaml", "&ns=crowd"));
+  await reviewEdit(page, "common.yaml", twoEdits("third"));
+  await assertEditsInView(form);
+  await submit(form, "Cancel");
+
+  await navigateTo(page, "Changes");
+  await page.getByRole("region").getByRole("button", { name: /Review/ }).click();
+  await assertEditsInView(form);
   await close();
 });
 
 test("the Keys tab lists the held values by group, and filters in any spelling", async () => {
   const { page, close } = await enterAs(world, "orders", "/console/client?name=orders", AXE);
   await tab(page, "Keys").click();
-  await row(page, "Held configurations", /shared\.yaml\d+ Does not listen/).waitFor();
+  await row(page, "Held configurations", /shared\.yaml\d+Outdated · Does not listen/).waitFor();
+  await row(page, "Held configurations", /orders\.yaml\d+Current · Listens/).waitFor();
+  await page.getByText(PARTIAL).waitFor();
   const groups = page.getByLabel("Groups of clients");
   // The applications that log in as the user "orders" are left out.
-  assert.equal(await groups.locator("option").count(), 2);
+  const options = await groups.locator("option").allTextContents();
+  assert.deepEqual(options.map((it) => it.endsWith("Outdated")), [true, false]);
   assert.match(await rows(page, "Keys").first().innerText(), /maxSize\s+Several definitions\s+orders.yaml\s+sale\s+30/);
   await row(page, "Keys", MARKUP).waitFor();
   assert.equal(await page.locator(".page img").count(), 0);
@@ -213,6 +279,7 @@ test("a team reveals its keys with one audited request per click, and sees no ke
   await until("the audit record", async () => (await records()).includes("banker"));
   await page.goto(`${keysUrl("orders")}&ns=bank`);
   await page.getByText("No running client holds a configuration that you may read.").waitFor();
+  await page.getByText(PARTIAL).waitFor();
   await close();
 });
 
@@ -224,6 +291,7 @@ test("the Keys tab pages a long list, and names gray releases, unknown versions 
   await run("long", "10.8.3.1", { listens: ["long.yaml"] });
   const { page, close } = await world.enter(keysUrl("long"), { ...AXE, viewport: NARROW });
   await row(page, "Held configurations", "Gray release beta").waitFor();
+  assert.equal(await page.getByText(PARTIAL).count(), 0);
   await button(page, "Show more").click();
   await page.getByText("Showing 400 of 3,000").waitFor();
   await page.getByLabel("Filter by key").fill("key999");

@@ -155,7 +155,7 @@ test("a config in a rollout shows a banner and blocks publishing until one click
   const { page, close } = await world.enter(configUrl("aborted.txt"), { bypassCSP: true });
   await page.getByText("is at step 1 of 2").waitFor(ROLLOUT_TIMEOUT);
   await tab(page, "Clients").click();
-  await page.getByRole("row", { name: "New version" }).waitFor();
+  await page.getByRole("row", { name: "New version of a rollout" }).waitFor(ROLLOUT_TIMEOUT);
   await tab(page, "Content").click();
   const form = await reviewEdit(page, "aborted.txt", "other");
   await form.getByText("is in progress and blocks other changes").waitFor();

@@ -22,6 +22,8 @@ test("a config's readers are on its page and in the delete confirmation", async 
   const { page, close } = await world.enter("/console/configs");
   await page.getByRole("link", { name: "billing.txt" }).click();
   await tab(page, "Clients").click();
+  await page.getByText("No known running clients").waitFor();
+  await page.getByText("Past use", { exact: true }).click();
   await page.getByRole("cell", { name: "<b>cron</b>" }).waitFor();
   assert.equal(await page.getByRole("row").count(), 2);
   await assertAccessible(page);

@@ -1,6 +1,7 @@
 // The applications that a change does not reach, and the keys that clients have received.
 
 import { requestJson } from "./client.ts";
+import { rejectOverloaded } from "./clients.ts";
 import { type ConfigKey, keyParams } from "./configs.ts";
 import type { VersionName } from "./masking.ts";
 import type { Schemas } from "./schema.ts";
@@ -16,10 +17,7 @@ const MAX_DRAFTS = 1000;
 export const textDraft = (key: ConfigKey, content: string, type = "") => ({ ...keyParams(key), content, type });
 export const storedDraft = (key: ConfigKey, version: VersionName) => ({ ...keyParams(key), version });
 
-export type ReachSubject =
-  | { drafts: ReturnType<typeof textDraft | typeof storedDraft>[] }
-  | { configs: [ReturnType<typeof keyParams>] }
-  | { rollout: number };
+export type ReachSubject = { drafts: ReturnType<typeof textDraft | typeof storedDraft>[] } | { rollout: number };
 
 export async function getReach(subject: ReachSubject, signal: AbortSignal): Promise<ReachReport> {
   const route = "/quorate/v1/changes/reach";
@@ -45,7 +43,7 @@ export async function getReceivedKeys(
   { reveal, signal }: { reveal?: true; signal?: AbortSignal },
 ): Promise<ReceivedKeys> {
   const params = { client, application: isApplication ? client : undefined, namespace, reveal };
-  const keys = await requestJson("GET", "/quorate/v1/clients/keys", { params, signal });
+  const keys = rejectOverloaded(await requestJson("GET", "/quorate/v1/clients/keys", { params, signal }));
   // `client` also matches a user of this name, and `application` also matches a part of a name.
   return { ...keys, groups: keys.groups.filter((it) => !isApplication || it.application === client) };
 }

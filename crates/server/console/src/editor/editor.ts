@@ -218,7 +218,8 @@ const revertButton = (isChinese: boolean) => (what: "accept" | "reject", act: (e
 };
 
 const DIFF_CONFIG = { scanLimit: 2000, timeout: 300 };
-const COLLAPSED = { margin: 3, minSize: 6 };
+/** Little context, so that two distant edits fit into a dialog on a laptop. */
+const COLLAPSED = { margin: 2, minSize: 3 };
 
 /** Opens a diff view: side by side, or unified on a narrow screen. */
 export function compare(host: HTMLElement, options: DiffOptions): EditorHandle {

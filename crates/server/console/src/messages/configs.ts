@@ -151,14 +151,11 @@ export const CONFIGS = {
     "对比后配置已被修改，未执行克隆。请取消并重新查看差异。",
   ],
 
-  noListenersText: ["No connected client listens to this configuration.", "当前没有客户端监听此配置。"],
   listenersUpToDate: ["Listeners up to date: {n} of {all}.", "已同步 {n}/{all}。"],
   listenersIncomplete: [
     "Listeners may be missing. Nodes that did not respond: {n}.",
     "{n} 个节点未响应，监听者列表可能不完整。",
   ],
-  upToDate: ["Up to date", "已同步"],
-  outdated: ["Outdated", "未同步"],
   notifiesNone: ["No listeners will be notified.", "没有需要通知的监听者。"],
   notifiesOne: ["1 listener will be notified: {list}", "将通知 1 个监听者：{list}"],
   notifiesMany: ["{n} listeners will be notified: {list}", "将通知 {n} 个监听者：{list}"],

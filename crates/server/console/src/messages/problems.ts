@@ -20,6 +20,10 @@ export const PROBLEMS = {
     "未完整检查：{checks}。当前节点的数据可能已过期。",
   ],
   gap_truncated: ["Not fully checked: {checks}. There are too many findings.", "未完整检查：{checks}。问题数量过多。"],
+  gap_internal: [
+    "Not checked: {checks}. An internal error occurred; see the node's log.",
+    "未检查：{checks}。发生内部错误，请查看节点日志。",
+  ],
   checked_alarms: ["alarms", "告警"],
   checked_services: ["services", "服务"],
   checked_clients: ["clients", "客户端"],

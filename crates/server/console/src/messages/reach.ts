@@ -1,8 +1,9 @@
-// Messages about the applications that a change does not reach, and about an application's keys.
+// Messages about the applications that a change does not reach, a config's clients, and an application's keys.
 
 export const REACH = {
   reachNotListening: ["Applications that do not listen", "未监听的应用"],
   reachOtherDefinitions: ["Other definitions of the changed keys", "变更的配置项还有其他定义"],
+  reachTitle: ["{title} ({n}):", "{title}（{n}）："],
   reachUnheard: ["does not listen to {config} ({clients}: {state})", "未监听 {config}（{clients}：{state}）"],
   reachOneClient: ["1 client", "1 个客户端"],
   reachClients: ["{n} clients", "{n} 个客户端"],
@@ -26,7 +27,30 @@ export const REACH = {
   holdingGap_sharedAddress: ["several clients at one address cannot be told apart", "无法区分同一地址上的多个客户端"],
   holdingGap_unknownKeys: ["a configuration's keys are hidden, invalid or no longer stored", "有配置已隐藏、无法解析或不再保留"],
   holdingGap_notPermitted: ["listing a configuration's clients needs read permission", "列出配置的客户端需要读权限"],
+  holdingGap_overloaded: ["the node is busy with other queries", "节点正忙于其他查询"],
   holdingGap_limit: ["a limit left out clients or keys", "部分客户端或配置项超出上限"],
+  holding_current: ["Current", "最新"],
+  holding_outdated: ["Outdated", "未更新"],
+  holding_gray: ["On a gray release", "灰度中"],
+  holding_unknown: ["Unknown", "未知"],
+  holdingRollout: ["New version of a rollout", "发布单的新版本"],
+  knownClients: ["Known running clients: {n}", "已知运行中的客户端：{n} 个"],
+  knownCount: ["{state}: {n}", "{state}：{n}"],
+  knownListening: ["Listening", "监听情况"],
+  knownNoContent: ["No content", "无内容"],
+  knownNone: ["No known running clients", "没有已知运行中的客户端"],
+  knownNoneText: [
+    "The list can miss a client, such as a job that runs only at times. See Past use.",
+    "列表可能遗漏客户端，例如定时任务。请查看历史使用记录。",
+  ],
+  knownRestart: [
+    "A client that does not listen keeps its content until it reads again, usually at a restart.",
+    "未监听的客户端会保留已有内容，直到再次读取（通常在重启时）。",
+  ],
+  knownCaveat: [
+    "The list shows what known clients have received. It can miss a client, and an application can still use an old value.",
+    "列表仅显示已知客户端收到的内容，可能遗漏客户端，应用也可能仍在使用旧值。",
+  ],
   receivedKeys: ["Keys", "配置项"],
   receivedKeysText: [
     "If a key has several definitions, the application decides which one it uses. Their order here has no meaning.",
@@ -38,13 +62,16 @@ export const REACH = {
   receivedRepeated: ["Several definitions", "多个定义"],
   receivedFilter: ["Filter by key, in any spelling", "筛选配置项，不限写法"],
   receivedRefresh: ["Refresh", "刷新"],
-  receivedUnknown: ["Unknown", "未知"],
   receivedContent_noKeys: ["This format has no keys.", "此格式没有配置项。"],
   receivedContent_hidden: ["The keys are not listed.", "配置项未列出。"],
   receivedContent_unknown: ["The keys are unknown, because this version is not stored.", "此版本不再保留，配置项未知。"],
   receivedHidden_tooLarge: ["The content is too large.", "内容过大。"],
   receivedHidden_unparsable: ["The content cannot be parsed.", "内容无法解析。"],
   receivedIncomplete: ["The list may be incomplete: {reason}", "列表可能不完整：{reason}"],
+  receivedFiltered: [
+    "The list may be partial: a configuration that you may not read can also define these keys.",
+    "列表可能不全：你无权读取的配置也可能定义这些配置项。",
+  ],
   receivedNoMatch: ["No keys match the filter.", "没有符合筛选条件的配置项。"],
   receivedNone: ["No keys", "没有配置项"],
   receivedNoneText: ["No running client holds a configuration that you may read.", "运行中的客户端未持有你有权读取的配置。"],

@@ -1,7 +1,8 @@
 // Messages about the readers of configs and the callers of services.
 
 export const USAGE = {
-  readers: ["Readers", "读取者"],
+  pastUse: ["Past use", "历史使用记录"],
+  pastUseText: ["Recorded readers, including clients that have stopped", "有记录的读取者，包括已停止的客户端"],
   usageLastRead: ["Last read", "最近读取"],
   usageLastSeen: ["Last seen", "最近访问"],
   usageNotRecorded: ["None recorded", "无记录"],

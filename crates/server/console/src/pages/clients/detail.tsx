@@ -11,12 +11,13 @@ import { Card, Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { Table } from "../../components/table.tsx";
 import { displayName } from "../../display_name.ts";
-import { formatRelativeTime, t } from "../../i18n.ts";
+import { formatDateTime, formatRelativeTime, t } from "../../i18n.ts";
 import { listHref, scope } from "../../router.ts";
 import { ScopeCheckbox } from "../config/query_checkbox.tsx";
 import { useProblems } from "../overview/problems.tsx";
 import { ActivityCard } from "./activity.tsx";
 import { expiryText } from "./credentials.ts";
+import { HOLDING_TONES, needsAttention } from "./holding.ts";
 import { FindingText, ItemCards } from "./items.tsx";
 import { ClientTabs, isKeysTab, KeysTab } from "./keys.tsx";
 import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
@@ -27,7 +28,7 @@ const COLLAPSED_ROWS = 6;
 /** The server's largest page. It cannot select the clients without a name. */
 const MAX_CLIENTS = 10_000;
 
-function ProcessStatus({ end, isConnected, lastSeenMs }: Client): JSX.Element {
+function ProcessStatus({ end, isConnected, lastSeenMs, items }: Client): JSX.Element {
   if (end) {
     const isRevoked = isRevocation(end);
     return (
@@ -36,8 +37,16 @@ function ProcessStatus({ end, isConnected, lastSeenMs }: Client): JSX.Element {
       </Status>
     );
   }
-  if (isConnected) return <Status tone="good">{t("clientConnected")}</Status>;
-  return <Status>{t("clientSeenAt", { time: formatRelativeTime(lastSeenMs) })}</Status>;
+  const doubts = (["outdated", "unknown"] as const)
+    .map((state) => ({ state, n: items?.filter((it) => it.state === state).length ?? 0 }))
+    .filter(({ n }) => n > 0);
+  const [worst] = doubts;
+  const connection = isConnected ? t("clientConnected") : t("clientSeenAt", { time: formatRelativeTime(lastSeenMs) });
+  return (
+    <Status tone={worst ? HOLDING_TONES[worst.state] : isConnected ? "good" : "neutral"}>
+      {[connection, ...doubts.map(({ state, n }) => t(`clientHolds_${state}`, { n }))].join(" · ")}
+    </Status>
+  );
 }
 
 function ProcessRow({ client }: { client: Client }): JSX.Element {
@@ -49,7 +58,7 @@ function ProcessRow({ client }: { client: Client }): JSX.Element {
   const startedMs = running[0]?.startedMs;
   const notes = [
     running.length > 1 && t("clientProcessCount", { n: running.length }),
-    startedMs && t("clientStarted", { time: formatRelativeTime(startedMs) }),
+    startedMs && t("clientSeenSince", { time: formatDateTime(startedMs) }),
     client.problems > 0 && t("clientProblems", { n: client.problems }),
     crashes > 0 && t("clientCrashes", { n: crashes }),
     items && items.length < totalItems && t("clientItemsCut", { n: items.length, total: totalItems }),
@@ -86,8 +95,12 @@ function ProcessRow({ client }: { client: Client }): JSX.Element {
   );
 }
 
+/** Keeps the clients with a problem, and then those with a doubtful config, among the collapsed rows. */
+const rank = ({ problems, items = [] }: Client): number => (problems > 0 ? 0 : items.some(needsAttention) ? 1 : 2);
+
 function ProcessesCard({ clients }: { clients: Client[] }): JSX.Element {
   const [limit, setLimit] = useState(COLLAPSED_ROWS);
+  const sorted = clients.toSorted((a, b) => rank(a) - rank(b));
   const showAll = clients.length > limit && (
     <button type="button" class="button small" onClick={() => setLimit(Infinity)}>
       {t("problemsShowAll", { n: clients.length })}
@@ -96,7 +109,7 @@ function ProcessesCard({ clients }: { clients: Client[] }): JSX.Element {
   return (
     <Card title={t("clientProcesses")} description={nameOrigin(clients[0]?.nameSource)} actions={showAll} isFlush>
       <Table class="clients" label={t("clientProcesses")} columns={COLUMNS}>
-        {clients.slice(0, limit).map((it) => (
+        {sorted.slice(0, limit).map((it) => (
           <ProcessRow key={it.id} client={it} />
         ))}
       </Table>

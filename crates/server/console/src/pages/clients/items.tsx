@@ -8,11 +8,12 @@ import { Status, type Tone } from "../../components/badge.tsx";
 import { NamespaceLabel } from "../../components/namespace.tsx";
 import { Card } from "../../components/page.tsx";
 import { Table } from "../../components/table.tsx";
-import { t } from "../../i18n.ts";
+import { formatRelativeTime, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { href } from "../../router.ts";
 import { itemHref, SuggestionLink } from "./closest_match.tsx";
 import { findingCause, findingNextStep, fullName } from "./findings.ts";
+import { HOLDING_TONES, holdingText, needsAttention } from "./holding.ts";
 
 const SECTIONS = ["navConfigs", "clientRegistrations", "clientDependencies", "clientOtherItems"] as const;
 const MAX_ADDRESSES = 3;
@@ -46,9 +47,6 @@ export function FindingText({ finding }: { finding: Finding }): JSX.Element {
   );
 }
 
-const isBehind = ({ revision, currentRevision }: ClientItem): boolean =>
-  revision !== undefined && currentRevision !== undefined && revision !== currentRevision;
-
 /** Returns whether the client lost the item with its credential. Another of its processes may still be connected. */
 const isRevoked = ({ client, status }: Use): boolean =>
   isRevocation(client.end) || (status === "denied" && client.findings.some(isRevocation));
@@ -61,12 +59,14 @@ function relationText(use: Use): string {
 
 /** Describes what a client holds and how it uses the item. */
 function factsOf(use: Use): string {
-  const { status, revision, currentRevision, grayRelease, isDeleted, isRoutine, finding } = use;
+  const { status, state, revision, currentRevision, isDeleted, isRoutine, finding } = use;
   const revisions = { revision: String(revision), current: String(currentRevision) };
+  const isStatusOutdated = status === "outdated" || status === "updating";
+  const hasSuccessor = state === "outdated" && currentRevision !== undefined;
   const facts = [
     status !== "ok" && !finding && t(isDeleted ? "operation_deleted" : `itemStatus_${status}`),
-    revision !== undefined && t(isBehind(use) ? "itemBehind" : "serviceEventRevision", revisions),
-    grayRelease && t("itemGray", { name: grayRelease }),
+    !isStatusOutdated && holdingText(use),
+    revision !== undefined && t(hasSuccessor ? "itemBehind" : "serviceEventRevision", revisions),
     isRoutine && t("itemRoutine"),
     relationText(use),
   ];
@@ -74,9 +74,13 @@ function factsOf(use: Use): string {
 }
 
 function toneOf(use: Use): Tone {
+  const { client, status, state, revision } = use;
   if (isRevoked(use)) return "bad";
-  if (use.client.end || isBehind(use) || use.status !== "ok") return "neutral";
-  return use.grayRelease ? "info" : "good";
+  if (state === "outdated") return HOLDING_TONES[state];
+  if (client.end || status !== "ok") return "neutral";
+  if (state !== undefined) return HOLDING_TONES[state];
+  // Only the server can tell that a revision is current.
+  return revision === undefined ? "good" : "neutral";
 }
 
 /** One state of an item, and the clients that are in it. `total` counts the running clients. */
@@ -85,6 +89,7 @@ function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | nul
   if (use === undefined) return null;
   const { kind, name, status, finding, suggestion, isDeleted } = use;
   const hasPage = (kind === "config" || kind === "service") && (isDeleted || !["missing", "absent"].includes(status));
+  const lastReadMs = Math.max(...uses.map((it) => it.lastReadMs ?? 0));
   const past = kind === "config" ? "history" : "events";
   return (
     <tr>
@@ -105,6 +110,9 @@ function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | nul
         <small class="cell-note">
           {finding ? use.revision && factsOf(use) : suggestion && <SuggestionLink suggestion={suggestion} />}
         </small>
+        {lastReadMs > 0 && (
+          <small class="cell-note">{t("usageReadAt", { time: formatRelativeTime(lastReadMs) })}</small>
+        )}
       </td>
       <td data-label={t("navClients")}>
         {use.client.end ? uses.length : t("countOf", { n: uses.length, all: total })}
@@ -124,9 +132,11 @@ function Row({ uses, total }: { uses: Use[]; total: number }): JSX.Element | nul
 const isPlainRegistration = ({ relation, status, finding }: Use): boolean =>
   relation === "registers" && status === "ok" && !finding;
 
+const rank = (use: Use): number => (use.finding ? 0 : needsAttention(use) ? 1 : 2);
+
 export function ItemCards({ clients }: { clients: Client[] }): JSX.Element {
   const uses = clients.flatMap((client) => (client.items ?? []).map((item): Use => Object.assign({ client }, item)));
-  uses.sort((a, b) => Number(!a.finding) - Number(!b.finding) || fullName(a).localeCompare(fullName(b)));
+  uses.sort((a, b) => rank(a) - rank(b) || fullName(a).localeCompare(fullName(b)));
   // An ended process matters only where it differs from the running ones.
   const version = (it: Use) => JSON.stringify([sectionOf(it), fullName(it), it.revision]);
   const running = new Set(uses.filter((it) => !it.client.end).map(version));

@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 import { isNotFound } from "../../api/client.ts";
 import { getReceivedKeys, type KeysSelection, type ReceivedKeys, type ReceiverGroup } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
-import { Badge } from "../../components/badge.tsx";
+import { Status } from "../../components/badge.tsx";
 import { SelectField } from "../../components/field.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card, Tabs } from "../../components/page.tsx";
@@ -16,9 +16,11 @@ import { showError } from "../../components/toast.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t, translateCode } from "../../i18n.ts";
 import { queryParam } from "../../router.ts";
-import { countClients, describeGaps, describeRead } from "../config/reach_notes.tsx";
+import { countClients, describeRead } from "../config/reach_notes.tsx";
 import { MaskingNotice } from "../config/reveal.tsx";
+import { HOLDING_TONES, holdingText, needsAttention } from "./holding.ts";
 import { ConfigLink, KeysCard } from "./key_table.tsx";
+import { GapWarning } from "./results.tsx";
 
 const MAX_ADDRESSES = 3;
 const COLLAPSED_ROWS = 6;
@@ -42,19 +44,17 @@ function describeGroup({ application, addresses }: ReceiverGroup): string {
 }
 
 function HeldRow({ config }: { config: HeldConfig }): JSX.Element {
-  const { revision, grayRelease, isListening, lastReadMs, content, hidden } = config;
+  const { revision, state, isListening, lastReadMs, content, hidden } = config;
+  const facts = [holdingText(config), t(isListening ? "itemUse_listens" : "notListening")];
   return (
     <tr>
       <td>
         <ConfigLink {...config} />
       </td>
-      <td data-label={t("changeRevision")}>
-        {revision ?? t("receivedUnknown")}{" "}
-        {grayRelease !== null && <Badge tone="info">{t("itemGray", { name: grayRelease })}</Badge>}
-      </td>
+      <td data-label={t("changeRevision")}>{revision ?? t("holding_unknown")}</td>
       <td class="grow">
-        {t(isListening ? "itemUse_listens" : "notListening")}
-        {lastReadMs !== null && ` · ${describeRead(revision, lastReadMs)}`}
+        <Status tone={state ? HOLDING_TONES[state] : "neutral"}>{facts.filter(Boolean).join(" · ")}</Status>
+        {lastReadMs !== null && <small class="cell-note">{describeRead(revision, lastReadMs)}</small>}
         {content !== "listed" && (
           <small class="cell-note">
             {/* The general reasons speak of masking, but two of them also apply to a config that is not masked. */}
@@ -69,8 +69,10 @@ function HeldRow({ config }: { config: HeldConfig }): JSX.Element {
 
 function HeldCard({ group, refresh }: { group: ReceiverGroup; refresh: JSX.Element }): JSX.Element {
   const [isExpanded, setExpanded] = useState(false);
-  // A config whose keys are missing from the list always stays in view.
-  const collapsed = group.configs.filter((it, at) => at < COLLAPSED_ROWS || it.content !== "listed");
+  // A config that may be outdated, or whose keys are missing from the list, always stays in view.
+  const collapsed = group.configs.filter(
+    (it, at) => at < COLLAPSED_ROWS || it.content !== "listed" || needsAttention(it),
+  );
   const actions = (
     <>
       {collapsed.length < group.configs.length && (
@@ -104,7 +106,10 @@ function Groups({ groups, refresh }: { groups: ReceiverGroup[]; refresh: JSX.Ele
     );
   }
   // The number tells apart the groups of processes on one host.
-  const names = groups.map((it, at) => `${at + 1}. ${describeGroup(it)}`);
+  const names = groups.map((it, at) => {
+    const doubts = new Set(it.configs.filter(needsAttention).map(holdingText));
+    return [`${at + 1}. ${describeGroup(it)}`, ...doubts].join(" · ");
+  });
   return (
     <>
       {groups.length > 1 && (
@@ -137,7 +142,7 @@ export function KeysTab(selection: KeysSelection): JSX.Element {
   );
   const render = (masked: ReceivedKeys) => {
     const isRevealed = reveal?.masked === masked;
-    const { groups, incomplete } = isRevealed ? reveal.keys : masked;
+    const { groups, incomplete, isFiltered } = isRevealed ? reveal.keys : masked;
     const toggle = () => {
       if (isRevealed) return setReveal(undefined);
       if (isRevealing) return;
@@ -149,9 +154,8 @@ export function KeysTab(selection: KeysSelection): JSX.Element {
     const isMasked = masked.groups.some(({ configs }) => configs.some((it) => it.isMasked));
     return (
       <>
-        {incomplete.length > 0 && (
-          <Alert tone="warn">{t("receivedIncomplete", { reason: describeGaps(incomplete) })}</Alert>
-        )}
+        <GapWarning gaps={incomplete} />
+        {isFiltered && <Alert tone="neutral">{t("receivedFiltered")}</Alert>}
         {isMasked && <MaskingNotice isRevealed={isRevealed} mayReveal onToggle={toggle} />}
         <Groups groups={groups} refresh={refresh} />
       </>

@@ -2,17 +2,29 @@
 
 import type { ComponentChildren, JSX } from "preact";
 
-import { type ClientList, type ClientQuery, findClients } from "../../api/clients.ts";
+import { type ClientList, type ClientQuery, findClients, type HoldingGap } from "../../api/clients.ts";
 import type { Exact } from "../../api/exact.ts";
 import { Alert } from "../../components/alert.tsx";
 import { IncompleteResults } from "../../components/incomplete_results.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { describeGaps } from "../config/reach_notes.tsx";
 
 export const POLL_INTERVAL_MS = 5000;
 /** The most clients that the server returns with their items. */
 export const PAGE_SIZE = 100;
+
+interface GapWarningProps {
+  gaps: HoldingGap[] | undefined;
+  /** The nodes that `IncompleteResults` already reports. */
+  silentNodes?: number | undefined;
+}
+
+export function GapWarning({ gaps, silentNodes = 0 }: GapWarningProps): JSX.Element | null {
+  const reason = describeGaps((gaps ?? []).filter((it) => it !== "noResponse" || silentNodes === 0));
+  return reason === "" ? null : <Alert tone="warn">{t("receivedIncomplete", { reason })}</Alert>;
+}
 
 interface ClientResultsProps<Params> {
   params: Exact<Params, ClientQuery>;
@@ -28,6 +40,7 @@ export function ClientResults<Params extends ClientQuery>({
   return (
     <>
       <IncompleteResults unreachableNodes={query.data?.silentNodes ?? 0} />
+      <GapWarning gaps={query.data?.incomplete} silentNodes={query.data?.silentNodes} />
       {query.data?.isCut && <Alert tone="warn">{t("clientsCut")}</Alert>}
       <LoadState query={query}>{children}</LoadState>
     </>

@@ -23,12 +23,12 @@ import { type Choices, isOverwriting, mergeVersions, type VersionMerge } from ".
 import { hasQuorum } from "../../status.ts";
 import { MergeSummary } from "./conflicts.tsx";
 import { getAudience, recipients } from "./delivery.ts";
-import { Recipients } from "./listener_table.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
+import { Recipients } from "./recipients.tsx";
 import { RevealGate } from "./reveal.tsx";
 import { showOutcome } from "./undo.tsx";
 

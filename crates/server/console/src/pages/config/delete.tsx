@@ -16,11 +16,11 @@ import { type Query, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { namespace } from "../../router.ts";
 import { getAudience } from "./delivery.ts";
-import { Recipients } from "./listener_table.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
+import { Recipients } from "./recipients.tsx";
 import { ConfigNames, showOutcome } from "./undo.tsx";
 import { describeUse, hasUse } from "./usage.tsx";
 

@@ -6,7 +6,7 @@ import { getListeners, type Listener, type Listeners } from "../../api/listeners
 import { showToast } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
 
-export interface Audience {
+interface Audience {
   listeners: Listeners;
   releases: GrayRelease[];
 }
@@ -16,10 +16,10 @@ export async function getAudience(key: ConfigKey, signal?: AbortSignal): Promise
   return { listeners, releases };
 }
 
-/** Returns the gray release that a listener receives, if any. A release by labels is recognized by its content. */
-export const releaseFor = (releases: GrayRelease[], listener: Listener): GrayRelease | undefined =>
+/** Returns the gray release that selects a listener. Its labels are not reported, only the release that it holds. */
+const releaseFor = (releases: GrayRelease[], listener: Listener): GrayRelease | undefined =>
   releases.find((it) =>
-    "labels" in it.target ? listener.isCurrent && listener.md5 === it.md5 : selectsClient(it.target, listener),
+    "labels" in it.target ? listener.grayRelease === it.name : selectsClient(it.target, listener),
   );
 
 const countCurrent = (items: Listener[]): number => items.filter((it) => it.isCurrent).length;

@@ -29,7 +29,6 @@ import { DiscardDialog } from "./discard.tsx";
 import { GrayBanners } from "./gray_banner.tsx";
 import { HistoryTab } from "./history.tsx";
 import { configHref } from "./links.ts";
-import { ClientsTab } from "./listener_table.tsx";
 import { type ShownConfig, useLiveConfig } from "./live_config.ts";
 import { MaskedContent } from "./masked_content.tsx";
 import type { Proposal } from "./proposal.ts";
@@ -39,6 +38,7 @@ import { hideSecrets, MaskingNotice, reveal } from "./reveal.tsx";
 import { RequestedUndo } from "./rollback.tsx";
 import { LastRead } from "./usage.tsx";
 
+const ClientsTab = lazy(async () => (await import("../clients.ts")).ClientsTab);
 const PromoteToDialog = lazy(async () => (await import("./promote.tsx")).PromoteToDialog);
 
 /** Opens a copy of the config as a new draft, without replacing other drafts of new configs. */
@@ -184,8 +184,7 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   );
   const content = (shown: ShownConfig) => {
     if (tab === "history") return <HistoryTab configKey={configKey} shown={shown} mayWrite={mayWrite} />;
-    if (tab === "clients")
-      return <ClientsTab configKey={configKey} stableMd5={(isLocked && current?.md5) || undefined} />;
+    if (tab === "clients") return <ClientsTab configKey={configKey} />;
     if (masked !== undefined) return <MaskedContent version={masked} />;
     if (live !== undefined || (hasDraft && !isHidden))
       return <ContentTab configKey={configKey} live={live} mayWrite={mayEdit} />;

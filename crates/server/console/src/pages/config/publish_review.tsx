@@ -36,7 +36,6 @@ import { MergeSummary } from "./conflicts.tsx";
 import { getAudience, recipients, trackDelivery } from "./delivery.ts";
 import { GrayTargets, parseTarget, targetInputOf } from "./gray_targets.tsx";
 import { configHref } from "./links.ts";
-import { Recipients } from "./listener_table.tsx";
 import { MetadataDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { type Proposal, publish, trimDraft } from "./proposal.ts";
@@ -44,6 +43,7 @@ import { isProtected } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
+import { Recipients } from "./recipients.tsx";
 import { RevealGate } from "./reveal.tsx";
 import { UnmatchedRules } from "./unmatched_rules.tsx";
 

@@ -1,23 +1,19 @@
 // Notes on the applications that a change does not reach. They never block or delay an action.
 
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 
 import { ApiError, errorMessage, isUnreachable } from "../../api/client.ts";
 import { getReach, type ReachReport, type ReachSubject } from "../../api/reach.ts";
 import type { Schemas } from "../../api/schema.ts";
-import { Alert } from "../../components/alert.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
-import { formatDateTime, t, translateCode } from "../../i18n.ts";
+import { formatDateTime, formatList, t, translateCode } from "../../i18n.ts";
 import { DEFAULT_GROUP, href, namespace } from "../../router.ts";
 
 /** Every request surveys the clients of all nodes, so both intervals are long. */
 const POLL_INTERVAL_MS = 30_000;
 const DEBOUNCE_MS = 1000;
-/** The number of lines of each kind, and of notes in a line, before "Show more". */
-const MAX_LINES = 5;
-const MAX_PER_LINE = 3;
 /** Matches an IP address, which the server reports instead of the name of an unnamed application. */
 const ADDRESS = /^[\d.]+$|:.*:/;
 
@@ -58,35 +54,30 @@ interface NoteListProps {
   linkTarget: "_blank" | undefined;
 }
 
+/** The notes of one kind. They take one line until they are expanded, which leaves the space to a diff. */
 function NoteList({ title, linkTarget, ...props }: NoteListProps): JSX.Element | null {
-  const [isExpanded, setExpanded] = useState(false);
   const lines = props.lines.filter((it) => it.total > 0);
   if (lines.length === 0) return null;
-  const hasMore = lines.length > MAX_LINES || lines.some((it) => it.notes.length > MAX_PER_LINE);
-  const expand = lines.length > MAX_LINES ? t("problemsShowAll", { n: lines.length }) : t("reachShowMore");
   return (
-    <Alert tone="neutral" title={title}>
+    <details>
+      <summary>
+        <strong>{t("reachTitle", { title, n: lines.length })}</strong> {formatList(lines.map((it) => it.application))}
+      </summary>
       <ul aria-label={title}>
-        {lines.slice(0, isExpanded ? undefined : MAX_LINES).map(({ application, notes, total }) => {
-          const shown = notes.slice(0, isExpanded ? undefined : MAX_PER_LINE);
-          if (total > shown.length) shown.push(t("usageMore", { n: total - shown.length }));
+        {lines.map(({ application, notes, total }) => {
+          const more = total > notes.length ? [t("usageMore", { n: total - notes.length })] : [];
           const selection = ADDRESS.test(application) ? { id: application } : { name: application };
           return (
             <li key={application}>
               <a href={href("client", { ...selection, tab: "keys" })} target={linkTarget}>
                 {application}
               </a>{" "}
-              {shown.join(t("reachSeparator"))}
+              {[...notes, ...more].join(t("reachSeparator"))}
             </li>
           );
         })}
       </ul>
-      {hasMore && (
-        <button type="button" class="link" aria-expanded={isExpanded} onClick={() => setExpanded(!isExpanded)}>
-          {isExpanded ? t("reachShowLess") : expand}
-        </button>
-      )}
-    </Alert>
+    </details>
   );
 }
 

@@ -33,12 +33,12 @@ import { navigate, queryParam, updateQuery } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 import { getAudience, recipients, trackDelivery } from "./delivery.ts";
 import { dryRunFailure, ServerWarnings } from "./dry_run.tsx";
-import { Recipients } from "./listener_table.tsx";
 import { MaskedOrPlainDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { EmergencyField, isValidNote, isValidReason, NoteField } from "./note_field.tsx";
 import { requirementText } from "./publish_options.tsx";
 import { ReachNotes } from "./reach_notes.tsx";
+import { Recipients } from "./recipients.tsx";
 import { planRollback } from "./rollback_plan.ts";
 import { ConfigNames } from "./undo.tsx";
 

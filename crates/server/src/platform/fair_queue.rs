@@ -1,5 +1,6 @@
 //! A concurrency limit at which tenants take turns, so that one tenant's backlog delays another's
-//! request by one job instead of all of them.
+//! request by one job instead of all of them. Users also take turns, however many namespaces their
+//! backlog has.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -10,6 +11,8 @@ use quorate_core::capacity::{CapacityPool, SharedCapacity, Tenant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
+use super::request_tenant;
+
 /// Returns the bounds of a resource that requests hold briefly. A tenant usually holds none of it
 /// when it fills, so a reserve must fit all its concurrent requests.
 pub(super) const fn request_capacity(shared: u64) -> SharedCapacity {
@@ -18,23 +21,32 @@ pub(super) const fn request_capacity(shared: u64) -> SharedCapacity {
 }
 
 /// A first-in, first-out queue for each tenant.
-#[derive(Debug, Default)]
-pub(super) struct TenantTurns(Mutex<BTreeMap<Tenant, Weak<Semaphore>>>);
+#[derive(Debug)]
+pub(super) struct TenantTurns<K = Tenant>(Mutex<BTreeMap<K, Weak<Semaphore>>>);
 
-impl TenantTurns {
+impl<K> Default for TenantTurns<K> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K: Ord> TenantTurns<K> {
     /// Runs `wait` after the tenant's earlier calls have ended.
-    pub(super) async fn run<T>(&self, tenant: Tenant, wait: impl Future<Output = T>) -> T {
-        let queue = {
-            let mut queues = self.0.lock();
-            queues.get(&tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
-                let queue = Arc::new(Semaphore::new(1));
-                queues.retain(|_, queue| queue.strong_count() > 0);
-                queues.insert(tenant, Arc::downgrade(&queue));
-                queue
-            })
-        };
+    pub(super) async fn run<T>(&self, tenant: K, wait: impl Future<Output = T>) -> T {
+        let queue = self.queue(tenant);
         let _turn = queue.acquire().await;
         wait.await
+    }
+
+    /// Returns a tenant's queue, which exists while a job holds a reference to it.
+    fn queue(&self, tenant: K) -> Arc<Semaphore> {
+        let mut queues = self.0.lock();
+        queues.get(&tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let queue = Arc::new(Semaphore::new(1));
+            queues.retain(|_, queue| queue.strong_count() > 0);
+            queues.insert(tenant, Arc::downgrade(&queue));
+            queue
+        })
     }
 }
 
@@ -47,6 +59,18 @@ pub(crate) struct QueueSize {
     pub(crate) places: u64,
 }
 
+/// The slots of a job, and its user's turn.
+pub(super) struct QueueTurn {
+    slots: OwnedSemaphorePermit,
+    _user: Option<OwnedSemaphorePermit>,
+}
+
+impl From<OwnedSemaphorePermit> for QueueTurn {
+    fn from(slots: OwnedSemaphorePermit) -> Self {
+        Self { slots, _user: None }
+    }
+}
+
 /// A number of slots, and the jobs that wait for them.
 #[derive(Debug)]
 pub(crate) struct FairQueue {
@@ -54,6 +78,9 @@ pub(crate) struct FairQueue {
     slots: Arc<Semaphore>,
     places: Arc<CapacityPool>,
     turns: TenantTurns,
+    user_turns: TenantTurns,
+    /// The turns of each user within each tenant.
+    own_turns: TenantTurns<(Tenant, Tenant)>,
 }
 
 impl FairQueue {
@@ -64,7 +91,13 @@ impl FairQueue {
             slots: Arc::new(Semaphore::new(size.slots as usize)),
             places: CapacityPool::new(resource, request_capacity(size.places)),
             turns: TenantTurns::default(),
+            user_turns: TenantTurns::default(),
+            own_turns: TenantTurns::default(),
         }
+    }
+
+    pub(super) const fn has_one_slot(&self) -> bool {
+        self.size.slots == 1
     }
 
     pub(crate) const fn pool(&self) -> &Arc<CapacityPool> {
@@ -72,6 +105,7 @@ impl FairQueue {
     }
 
     /// Waits for the slots of a job. Returns `None` at the deadline, or if the tenant has no place.
+    /// A user's only job needs no place, so that no other user can keep it out.
     pub(crate) async fn enter(
         &self,
         tenant: impl FnOnce() -> Tenant,
@@ -83,11 +117,35 @@ impl FairQueue {
         if let Ok(permit) = Arc::clone(&self.slots).try_acquire_many_owned(slots) {
             return Some(permit);
         }
-        let tenant = tenant();
-        let _places = self.places.acquire(tenant.clone(), job.places.min(self.size.places)).ok()?;
-        let turn = self.turns.run(tenant, Arc::clone(&self.slots).acquire_many_owned(slots));
+        Some(self.take_turn(tenant(), job, deadline).await?.slots)
+    }
+
+    /// Like [`Self::enter`], but the user's next job starts to wait for slots only when the result is
+    /// dropped. With one slot, that costs no concurrency, and a job waits for at most one job of each
+    /// other user.
+    pub(super) async fn take_turn(
+        &self,
+        tenant: Tenant,
+        job: QueueSize,
+        deadline: Instant,
+    ) -> Option<QueueTurn> {
+        let slots = job.slots.min(self.size.slots);
+        let user = request_tenant::current_user();
+        let user_queue = self.user_turns.queue(user.clone());
+        let is_only_job = user != Tenant::Unassigned && Arc::strong_count(&user_queue) == 1;
+        let places = self.places.acquire(tenant.clone(), job.places.min(self.size.places)).ok();
+        if places.is_none() && !is_only_job {
+            return None;
+        }
+        // A user's tenants take turns first, because many teams can share one account. The user's
+        // turn comes before the tenant's, so that no job blocks a tenant while it waits for its user.
+        let turn = self.own_turns.run((user, tenant.clone()), async {
+            let user = user_queue.acquire_owned().await.ok()?;
+            let slots = Arc::clone(&self.slots).acquire_many_owned(slots);
+            Some(QueueTurn { slots: self.turns.run(tenant, slots).await.ok()?, _user: Some(user) })
+        });
         let entered = Box::pin(timeout_at(deadline, turn)).await;
-        entered.inspect_err(|_| self.places.record_timeout()).ok()?.ok()
+        entered.inspect_err(|_| self.places.record_timeout()).ok()?
     }
 }
 
@@ -116,5 +174,54 @@ mod tests {
         let report = queue.pool().observe(Duration::ZERO).unwrap();
         assert!(report.describe_tenants().contains("shop"), "{report:?}");
         assert_eq!(queue.pool().observe(Duration::ZERO), None);
+    }
+
+    /// Starts a backlog of one-second jobs, and then one more job. Returns the second at which that
+    /// job ends. Each job is a user and a namespace.
+    async fn end_after(backlog: &[(&str, String)], last: (&str, &str)) -> Option<u64> {
+        let queue = FairQueue::new("jobs", QueueSize { slots: 1, places: 70 });
+        let start = Instant::now();
+        let run = async |user: &str, namespace: &str| {
+            request_tenant::in_task(async {
+                request_tenant::set(Some(namespace), user);
+                let job = QueueSize { slots: 1, places: 1 };
+                let deadline = start + Duration::from_millis(8500);
+                let _turn = queue.take_turn(request_tenant::current(), job, deadline).await?;
+                sleep(Duration::from_secs(1)).await;
+                Some(start.elapsed().as_secs())
+            })
+            .await
+        };
+        let backlog = join_all(backlog.iter().map(|(user, namespace)| run(user, namespace)));
+        let last = async {
+            sleep(Duration::from_millis(1)).await;
+            run(last.0, last.1).await
+        };
+        tokio::join!(backlog, last).1
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backlog_in_many_namespaces_delays_another_user_by_one_job() {
+        // The larger backlog also takes every place, including the reserves.
+        for jobs in [20, 700] {
+            let backlog: Vec<_> = (0..jobs).map(|it| ("ann", format!("team{}", it % 20))).collect();
+            for namespace in ["pay", "team1", "team19"] {
+                assert_eq!(end_after(&backlog, ("bob", namespace)).await, Some(2), "{namespace}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn namespaces_of_a_shared_account_take_turns() {
+        let backlog = vec![("ci", "shop".to_owned()); 700];
+        assert_eq!(end_after(&backlog, ("ci", "pay")).await, Some(3));
+        assert_eq!(end_after(&backlog, ("ci", "shop")).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn users_of_one_namespace_delay_another_namespace_by_one_job() {
+        let users: Vec<_> = (0..20).map(|it| it.to_string()).collect();
+        let backlog: Vec<_> = users.iter().map(|it| (&**it, "shop".to_owned())).collect();
+        assert_eq!(end_after(&backlog, ("bob", "pay")).await, Some(3));
     }
 }

@@ -2,18 +2,18 @@
 //!
 //! A job runs on a blocking thread, in a slot that allows it a fixed amount of memory. Writes and
 //! drafts have separate small slots, so ordinary publishes never wait for another [`WorkClass`]. The
-//! classes take turns in the one large slot, and tenants within a class. All slots together have
-//! 256 MiB.
+//! classes take turns in the one large slot, and users and tenants within a class. All slots
+//! together have 256 MiB.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use quorate_core::capacity::CapacityPool;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-use super::fair_queue::{FairQueue, QueueSize};
+use super::fair_queue::{FairQueue, QueueSize, QueueTurn};
 use super::request_tenant;
 
 /// The memory of each of the four small slots.
@@ -65,7 +65,11 @@ impl WorkLane {
     ) -> Result<WorkSlot, WorkError> {
         let job = QueueSize { slots: 1, places: (1 + input_bytes / PLACE_BYTES) as u64 };
         let deadline = Instant::now() + MAX_WAIT;
-        let lane = self.0.enter(request_tenant::current, job, deadline).await;
+        let lane = if self.0.has_one_slot() {
+            self.0.take_turn(request_tenant::current(), job, deadline).await
+        } else {
+            self.0.enter(request_tenant::current, job, deadline).await.map(QueueTurn::from)
+        };
         let acquire = async {
             let _lane = lane?;
             let _shared = match shared {
@@ -104,7 +108,7 @@ fn single_thread_pool() -> Option<Runtime> {
 
 /// The right to run one job.
 pub(crate) struct WorkSlot {
-    _lane: OwnedSemaphorePermit,
+    _lane: QueueTurn,
     _shared: Option<SemaphorePermit<'static>>,
     pool: Option<&'static Runtime>,
 }

@@ -70,6 +70,15 @@ impl<'a> FlatContent<'a> {
         Ok(flat)
     }
 
+    /// Returns the offset in the text of the key or list item that the first `len` bytes of a value's
+    /// path name. The text starts after any byte order mark.
+    pub(crate) fn source_offset(&self, value: &FlatValue<'_>, len: usize) -> Option<usize> {
+        let last = value.key.and_then(|it| self.keys.get(it));
+        let mut keys = std::iter::successors(last, |it| self.keys.get(it.parent?));
+        let key = keys.find(|it| it.offset < len).filter(|it| len <= it.offset + it.name.len());
+        Some(self.tree.nodes.get(key.map_or(value.node, |it| it.node))?.1.span.start)
+    }
+
     fn node(
         &self,
         index: NodeIndex,

@@ -7,7 +7,7 @@ use std::slice::SliceIndex;
 use crate::codec::line_column::lines;
 
 /// The byte order mark, which some editors prepend.
-pub(super) const BOM: char = '\u{feff}';
+pub(crate) const BOM: char = '\u{feff}';
 const BLANKS: [char; 2] = [' ', '\t'];
 pub(super) const LINE_BREAKS: [char; 2] = ['\n', '\r'];
 /// Maximum indentation that is copied to new lines, which limits the growth of the text.

@@ -31,6 +31,26 @@ fn shown(data_id: &str, content: &str) -> String {
 }
 
 #[test]
+fn each_line_of_a_view_maps_to_its_line_in_the_content() {
+    for (data_id, content, expected) in [
+        (
+            "a.yaml",
+            "\u{feff}# c\r\ndb:\r\n  url:\r\n    x\r\n  password: |\r\n    y\r\nz: 1",
+            &[3, 5, 7][..],
+        ),
+        ("a.yaml", "secret:\n  a: 1\n  b: 2\nlist:\n- 1\n- a: 2\n---\n\nc: 3\n", &[1, 5, 6, 9, 9]),
+        ("a.yaml", "a: &x 1\n\nb: *x\n", &[1, 3]),
+        ("a.properties", "# c\n\na=1\\\n  2\npassword=x\n", &[3, 5]),
+        ("a.json", "{\n\"a\": [\n1,\n2],\n\"b\": {}}", &[3, 4, 5]),
+        ("a.toml", "# c\n[a]\nb = [\n1]\n[c]\nd = 1\n[a.e]\nf = 1\n", &[4, 8, 6]),
+    ] {
+        let view = masked(data_id, content);
+        assert_eq!(view.source_lines(content), expected, "{}", view.text());
+        assert_eq!(view.text().lines().count(), expected.len());
+    }
+}
+
+#[test]
 fn copy_is_found_among_thousands_of_secrets() {
     let service = |n| format!("s{n}.url=http://host-{n}/x\ns{n}.password=sekret{n:08}\n");
     let content = (0..5000).map(service).collect::<String>() + "dsn=db://u:sekret00004321@h\n";

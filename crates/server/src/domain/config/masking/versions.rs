@@ -68,6 +68,10 @@ pub struct VersionView {
     /// The reason the whole content is hidden.
     pub hidden: Option<HiddenReason>,
     pub may_reveal: bool,
+    /// For each line of a masked view, the number of its line in the stored content. Present only
+    /// with the sourceLines parameter and read permission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source_lines: Option<Vec<usize>>,
     /// Null without read permission.
     pub(crate) md5: Option<String>,
     pub(crate) has_encrypted_data_key: bool,
@@ -242,6 +246,7 @@ pub(crate) fn view(
         is_masked: true,
         hidden: masked.hidden(),
         may_reveal,
+        source_lines: may_reveal.then(|| masked.source_lines(&found.content.text())),
         md5: may_reveal.then(|| found.md5.to_string()),
         ..found.metadata
     })

@@ -12,11 +12,13 @@ use serde_json::Value;
 use super::detection::{Concealment, KnownStructure, detect, is_distinctive};
 use super::embedded::CredentialUrl;
 use super::rules::SecretRules;
+use crate::codec::line_column;
 use crate::document::error::UnreadableContent;
 use crate::document::findings::PitfallCounts;
 use crate::document::flat::{FlatContent, FlatValue};
 use crate::document::format::DocumentFormat;
 use crate::document::readers;
+use crate::document::text::BOM;
 
 /// The text that stands for a secret.
 pub const PLACEHOLDER: &str = "<quorate:masked>";
@@ -77,10 +79,12 @@ struct ViewEntry {
     at: ValuePath,
     shown: String,
     secret: Option<HiddenParts>,
+    /// The offset in the content of what the path names, after any byte order mark.
+    source: usize,
 }
 
 impl ViewEntry {
-    fn new(value: &FlatValue<'_>, concealment: Concealment<'_>) -> Self {
+    fn new(flat: &FlatContent<'_>, value: &FlatValue<'_>, concealment: Concealment<'_>) -> Self {
         let (mut path, written) = (value.path.clone(), value.scalar.written.to_string());
         let (shown, secret) = match concealment {
             Concealment::Nothing => (written, None),
@@ -96,10 +100,11 @@ impl ViewEntry {
                 Some(HiddenParts { path: path.split_off(end), value: written }),
             ),
         };
+        let source = flat.source_offset(value, path.len()).unwrap_or_default();
         if matches!(concealment, Concealment::Key(_)) {
             path.push_str(PLACEHOLDER);
         }
-        Self { at: ValuePath { document: value.document, path }, shown, secret }
+        Self { at: ValuePath { document: value.document, path }, shown, secret, source }
     }
 }
 
@@ -124,7 +129,8 @@ impl MaskedView {
     pub(crate) fn hide(reason: HiddenReason, content: &[u8]) -> Self {
         let secret =
             Some(HiddenParts { path: String::new(), value: Md5::compute(content).to_string() });
-        let entry = ViewEntry { at: ValuePath::default(), shown: PLACEHOLDER.to_owned(), secret };
+        let shown = PLACEHOLDER.to_owned();
+        let entry = ViewEntry { at: ValuePath::default(), shown, secret, source: 0 };
         Self { entries: vec![entry], hidden: Some(reason), ..Self::default() }
     }
 
@@ -164,7 +170,7 @@ impl MaskedView {
     ) -> Result<Self, UnreadableContent> {
         let found = flat.values.iter().zip(detect(rules, structure, flat)?);
         Ok(Self {
-            entries: found.map(|(value, it)| ViewEntry::new(value, it)).collect(),
+            entries: found.map(|(value, it)| ViewEntry::new(flat, value, it)).collect(),
             hidden: None,
             has_comments: !flat.tree.comments.is_empty(),
             pitfalls: flat.tree.pitfalls.clone(),
@@ -186,9 +192,21 @@ impl MaskedView {
         self.render(|_| "")
     }
 
+    /// Returns, for each line of [`Self::text`], the number of the line of `content` that it shows.
+    /// The numbers tell the size of secrets and comments, so they require read permission.
+    pub(crate) fn source_lines(&self, content: &str) -> Vec<usize> {
+        let lines = line_column::lines(content.trim_start_matches(BOM));
+        let starts: Vec<_> = lines.map(|(at, _)| at).collect();
+        let numbers = self.shown_entries().flat_map(|(is_separated, entry)| {
+            let number = starts.partition_point(|at| *at <= entry.source);
+            std::iter::repeat_n(number, 1 + usize::from(is_separated))
+        });
+        numbers.collect()
+    }
+
     /// Returns the line of the value at `index` in [`FlatContent::values`].
     pub(crate) fn line(&self, index: usize) -> Option<ViewLine<'_>> {
-        let ViewEntry { at, shown, secret } = self.entries.get(index)?;
+        let ViewEntry { at, shown, secret, .. } = self.entries.get(index)?;
         Some(ViewLine { path: &at.path, shown, is_secret: secret.is_some() })
     }
 
@@ -259,15 +277,22 @@ impl MaskedView {
         secrets
     }
 
-    fn render(&self, mark: impl Fn(&ValuePath) -> &'static str) -> String {
-        let (mut text, mut document) = (String::new(), 0);
+    /// Iterates over the entries that have a line, each with whether a `---` line precedes it.
+    fn shown_entries(&self) -> impl Iterator<Item = (bool, &ViewEntry)> {
         let mut collections = BTreeSet::new();
-        for ViewEntry { at, shown, secret } in &self.entries {
-            // A secret collection takes one line.
-            if secret.as_ref().is_some_and(|it| !it.path.is_empty()) && !collections.insert(at) {
-                continue;
-            }
-            if std::mem::replace(&mut document, at.document) != at.document {
+        // A secret collection takes one line.
+        let shown = self.entries.iter().filter(move |entry| {
+            entry.secret.as_ref().is_none_or(|it| it.path.is_empty())
+                || collections.insert(&entry.at)
+        });
+        let mut document = 0;
+        shown.map(move |it| (std::mem::replace(&mut document, it.at.document) != document, it))
+    }
+
+    fn render(&self, mark: impl Fn(&ValuePath) -> &'static str) -> String {
+        let mut text = String::new();
+        for (is_separated, ViewEntry { at, shown, secret, .. }) in self.shown_entries() {
+            if is_separated {
                 text.push_str("---\n");
             }
             if !at.path.is_empty() {

@@ -60,6 +60,7 @@ pub(crate) async fn view(request: NativeRequest) -> NativeResult<Json<ConfigView
         return Err(bad_request("version must be one of: current, history:ID, gray:NAME"));
     }
     let (name, may_write) = ((&key).into(), caller.can_write(&key));
+    let has_source_lines = parameters.choice("sourceLines", [("false", false), ("true", true)])?;
     let version = if parameters.is_reveal()? {
         let key = caller.authorize(key)?;
         let actor = request.actor();
@@ -76,7 +77,9 @@ pub(crate) async fn view(request: NativeRequest) -> NativeResult<Json<ConfigView
             .scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector));
         view.await.map_err(scan_failed)?
     };
-    request.reply(&ConfigView { name, version: version.map_err(version_error)?, may_write })
+    let mut version = version.map_err(version_error)?;
+    version.source_lines.take_if(|_| !has_source_lines);
+    request.reply(&ConfigView { name, version, may_write })
 }
 
 /// Compares two versions.
@@ -140,6 +143,10 @@ pub(crate) mod docs {
         .params(Param::config_key())
         .param(Param::text("version", "current, history:ID or gray:NAME").default("current"))
         .param(Param::reveal())
+        .param(
+            Param::flag("sourceLines", "Also map a masked view's lines to the stored ones")
+                .default(false),
+        )
         .response(200, "The version")
         .response(404, "The config or the version does not exist")
     }

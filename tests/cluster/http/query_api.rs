@@ -104,7 +104,8 @@ async fn check_search(auth_cluster: &AuthCluster) {
         auth_cluster.get_json("dev", 1, &path).await["matches"].as_array().unwrap().len(),
         2
     );
-    assert_eq!(auth_cluster.get_json("one", 1, &path).await, json!({"matches": [], "next": null}));
+    let nothing = json!({"matches": [], "isPartial": true, "next": null});
+    assert_eq!(auth_cluster.get_json("one", 1, &path).await, nothing);
     // Paging returns the same matches.
     let (mut found, mut after) = (Vec::new(), String::new());
     loop {

@@ -4,11 +4,13 @@
 //! - [`propose`], [`kv`]: replicated writes, and conditional writes of KV records.
 //! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
 //!   of scans.
+//! - [`page_timer`]: the time limit of a page that parses documents.
 //! - [`peer_query`]: queries to other nodes.
 //! - [`turns`]: the order in which namespaces share a limited list.
 
 pub(crate) mod error;
 pub(crate) mod kv;
+pub(crate) mod page_timer;
 pub(crate) mod peer_query;
 pub(crate) mod propose;
 pub(crate) mod query_snapshot;

@@ -79,6 +79,10 @@ pub struct ConfigList<R = ConfigSummary> {
 pub struct UnusedBasis {
     /// Whether the records cover the whole requested period.
     pub is_conclusive: bool,
+    /// Present if the caller lacks r on some possible config in the requested namespace and group.
+    /// It does not tell whether such a config exists.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
     #[serde(flatten)]
     pub observation: Observation,
 }
@@ -163,6 +167,10 @@ pub struct HistoryList<R = HistoryRow> {
     /// Present with the keys or key parameter, if the request names one config that has a history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest: Option<OldestChange>,
+    /// Present if the node was too busy to compare keys. The page then has every change, also with
+    /// the key parameter, and its keys are unavailable.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_busy: bool,
 }
 
 /// The location of the version that a config had at a revision.

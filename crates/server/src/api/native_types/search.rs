@@ -31,6 +31,10 @@ pub struct MatchList<R = SearchMatch> {
     /// 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unparsed: Option<usize>,
+    /// Present if the caller lacks r or m on some possible config in the requested namespace and
+    /// group. It does not tell whether such a config exists.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
     /// Cursor to send as after, or null at the end. A page without matches is not necessarily the
     /// last.
     pub next: Option<String>,

@@ -9,7 +9,7 @@ const ANY: &str = "*";
 impl Caller {
     /// Returns whether the caller may read every config of a namespace and group, where `None`
     /// stands for all of them. `action` is [`Action::Read`], or [`Action::MaskedRead`] if the masked
-    /// view suffices. Records no denial.
+    /// view suffices. The group can be a pattern with `*`. Records no denial.
     ///
     /// Only the permissions decide, so the result does not reveal whether a hidden config exists.
     /// The migration state, which needs the administer action, does not count as a config.
@@ -66,6 +66,13 @@ mod tests {
             let actual = scopes.map(|it| caller.reads_every_config(Action::Read, it.0, it.1));
             assert_eq!(actual, expected, "{resource}");
         }
+    }
+
+    #[test]
+    fn group_pattern_is_complete_only_within_a_granted_pattern() {
+        let caller = caller("dev:pay*:*", "r", true);
+        let reads = |group| caller.reads_every_config(Action::Read, Some("dev"), Some(group));
+        assert_eq!(["pay*", "pay-*-eu", "pa*", "*pay"].map(reads), [true, true, false, false]);
     }
 
     #[test]

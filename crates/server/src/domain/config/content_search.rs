@@ -5,21 +5,18 @@
 
 pub(crate) mod matching;
 
-use std::time::{Duration, Instant};
-
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 
 use self::matching::{MatchedLine, Needle};
 use super::masking::{ConfigMasking, ContentVersion, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Action, Caller};
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Maximum bytes scanned per call, which takes tens of milliseconds.
 const MAX_SCAN_BYTES: usize = 64 << 20;
-/// Maximum time per call. Aliases and long paths make some views far costlier than their content.
-const MAX_SCAN_TIME: Duration = Duration::from_secs(2);
 /// The bytes that each config counts toward [`MAX_SCAN_BYTES`] in addition to its content, for the
 /// work of matching its key and checking permissions.
 const KEY_BYTES: usize = 256;
@@ -60,6 +57,8 @@ pub(crate) struct LineMatches {
     pub(crate) masked: usize,
     /// The number of configs that may define the key, but could not be parsed.
     pub(crate) unparsed: usize,
+    /// Whether the caller's permissions may hide configs in the scope of the query.
+    pub(crate) is_partial: bool,
     /// The cursor for the next call, or `None` if the search is complete.
     pub(crate) next: Option<GroupKey>,
 }
@@ -100,37 +99,37 @@ pub(crate) fn find(
     cancellation: &Cancellation,
 ) -> LineMatches {
     let LineQuery { within, group, after, matches: max, .. } = query;
-    let (mut found, mut bytes) = (LineMatches::default(), 0);
-    let (started, mut is_late) = (Instant::now(), false);
+    let timer = PageTimer::start(cancellation);
+    let scope = within.as_ref().map(NamespaceId::as_str);
+    let is_partial = !caller.reads_every_config(Action::MaskedRead, scope, group.as_deref());
+    let mut found = LineMatches { is_partial, ..LineMatches::default() };
     let bounds = KeyBounds { after: after.as_ref(), before: None };
-    let mut all = state.configs_between(bounds, within.as_ref()).peekable();
-    let (mut namespace, mut secrets) = ("", NamespaceSecrets::None);
+    // The caller receives the cursor, so no hidden config may become one or cause one.
+    let is_visible = |key: &GroupKey| {
+        group.as_ref().is_none_or(|it| it == key.group()) && caller.can_list_masked(key)
+    };
+    let mut all = state.configs_between(bounds, within.as_ref()).filter(|it| is_visible(it.0));
+    let mut bytes = 0;
+    let mut namespace = "";
+    let mut secrets = NamespaceSecrets::None;
     while let Some((key, entry)) = all.next() {
-        bytes += KEY_BYTES;
-        let is_visible =
-            group.as_ref().is_none_or(|it| it == key.group()) && caller.can_list_masked(key);
-        if is_visible {
-            if key.namespace() != namespace {
-                namespace = key.namespace();
-                secrets = NamespaceSecrets::load(state, namespace);
-            }
-            let auditor = auditor.filter(|_| caller.can(key, Action::Read));
-            let masking = secrets.masking_for(caller, key).filter(|_| auditor.is_none());
-            let version =
-                ContentVersion { content: entry.content(), content_type: entry.content_type() };
-            bytes += version.content.len() * if masking.is_some() { 1 + PARSE_WEIGHT } else { 1 };
-            let earlier = found.matches.len();
-            found.add(query, key, &version, masking.as_ref());
-            is_late = started.elapsed() > MAX_SCAN_TIME;
-            if let Some(auditor) = auditor.filter(|_| found.matches.len() > earlier) {
-                auditor.record(state, key);
-            }
+        if key.namespace() != namespace {
+            namespace = key.namespace();
+            secrets = NamespaceSecrets::load(state, namespace);
         }
-        // The cursor is a config key and is sent to the caller, so end the page only at a config
-        // that the caller may read.
-        let is_enough = is_visible && (found.matches.len() >= *max || bytes >= MAX_SCAN_BYTES);
-        if is_enough || is_late || !cancellation.is_active() {
-            found.next = all.peek().map(|_| key.clone());
+        let auditor = auditor.filter(|_| caller.can(key, Action::Read));
+        let masking = secrets.masking_for(caller, key).filter(|_| auditor.is_none());
+        let version =
+            ContentVersion { content: entry.content(), content_type: entry.content_type() };
+        let weight = if masking.is_some() { 1 + PARSE_WEIGHT } else { 1 };
+        bytes += KEY_BYTES + version.content.len() * weight;
+        let earlier = found.matches.len();
+        found.add(query, key, &version, masking.as_ref());
+        if let Some(auditor) = auditor.filter(|_| found.matches.len() > earlier) {
+            auditor.record(state, key);
+        }
+        if found.matches.len() >= *max || bytes >= MAX_SCAN_BYTES || timer.is_over() {
+            found.next = all.next().map(|_| key.clone());
             break;
         }
     }

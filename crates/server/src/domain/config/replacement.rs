@@ -1,15 +1,17 @@
 //! Plans the replacement of one value in all configs of a namespace. Nothing is written: the client
 //! publishes the result as an atomic change or a rollout.
 
+pub(crate) mod cursor;
 mod occurrences;
 pub mod plan;
 
-use std::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::store::State;
 
+use self::cursor::PlanCursor;
 use self::plan::ReplacementPlan;
 use super::gray_list::is_listed;
 use super::kind::ConfigKind;
@@ -20,13 +22,13 @@ use crate::auth::{Action, Caller, Denied, Read, ResourceKind, ResourcePath};
 use crate::document::format::DocumentFormat;
 use crate::document::key_name::KeyName;
 use crate::document::replace::is_word_character;
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::safe_changes::rollout::query;
-use crate::domain::safe_changes::rollout::storage::RolloutPhase;
+use crate::domain::safe_changes::rollout::storage::{RolloutPhase, StoredRollout};
 
-/// The time and the size after which a page ends.
-const MAX_PAGE_TIME: Duration = Duration::from_secs(2);
+/// The size after which a page ends.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 
 pub(crate) struct ValueReplacement {
@@ -43,8 +45,8 @@ pub(crate) struct ValueReplacement {
 }
 
 impl ValueReplacement {
-    /// Returns one page of the plan for the configs that the caller may read, and the key after which
-    /// it continues. Audits each masked config that has the text. Blocking.
+    /// Returns one page of the plan for the configs that the caller may read, and the document
+    /// after which it continues. Audits each masked config that has the text. Blocking.
     ///
     /// # Errors
     /// [`Denied`] if the caller may read no config of the namespace.
@@ -52,29 +54,87 @@ impl ValueReplacement {
         &self,
         QuerySnapshot { state }: &QuerySnapshot,
         caller: &Caller,
-        after: Option<&GroupKey>,
+        after: Option<&PlanCursor>,
         auditor: &RevealAuditor<'_>,
         cancellation: &Cancellation,
-    ) -> Result<(ReplacementPlan, Option<GroupKey>), Denied> {
+    ) -> Result<(ReplacementPlan, Option<PlanCursor>), Denied> {
         let namespace = self.namespace.as_str();
         let kind = ResourceKind::Config;
         if !caller.can_on_kind(namespace, kind, Action::Read) {
             caller.authorize::<Read, _>(ResourcePath { namespace, group: "*", kind, name: "*" })?;
         }
-        let started = Instant::now();
-        let plan = ReplacementPlan { checks_encodings: true, ..ReplacementPlan::default() };
+        let timer = PageTimer::start(cancellation);
+        let is_complete =
+            caller.reads_every_config(Action::Read, Some(namespace), self.group.as_deref());
+        let plan = ReplacementPlan {
+            checks_encodings: true,
+            is_partial: Some(!is_complete),
+            ..ReplacementPlan::default()
+        };
         let mut page = ReplacementPage { request: self, state, auditor, plan, bytes: 0 };
-        let all = state.configs_between(KeyBounds { after, before: None }, Some(&self.namespace));
-        for (key, entry) in cancellation.until_canceled(all).filter(|it| self.selects(caller, it.0))
-        {
-            page.add(key, entry);
-            if page.bytes >= MAX_PAGE_BYTES || started.elapsed() >= MAX_PAGE_TIME {
-                return Ok((page.plan, Some(key.clone())));
+        let all = self
+            .configs(state, caller, after)
+            .chain(self.gray_releases(state, caller))
+            .chain(self.rollouts(state, caller, after));
+        let mut all = all.skip_while(|it| after.is_some_and(|after| it.cursor() <= *after));
+        while let Some(document) = all.next() {
+            let cursor = document.cursor();
+            page.add(document);
+            if page.bytes >= MAX_PAGE_BYTES || timer.is_over() {
+                return Ok((page.plan, all.next().map(|_| cursor)));
             }
         }
-        page.add_gray_releases(caller, cancellation);
-        page.add_rollouts(caller, cancellation);
         Ok((page.plan, None))
+    }
+
+    fn configs<'a>(
+        &'a self,
+        state: &'a State,
+        caller: &'a Caller,
+        after: Option<&PlanCursor>,
+    ) -> impl Iterator<Item = PlanDocument<'a>> {
+        let bounds = match after {
+            None => Some(KeyBounds { after: None, before: None }),
+            Some(PlanCursor::Config(key)) => Some(KeyBounds { after: Some(key), before: None }),
+            Some(PlanCursor::Gray(..) | PlanCursor::Rollout(..)) => None,
+        };
+        let all = bounds.map(|it| state.configs_between(it, Some(&self.namespace)));
+        let selected = all.into_iter().flatten().filter(|it| self.selects(caller, it.0));
+        selected.map(|(key, entry)| PlanDocument::Config(key, entry))
+    }
+
+    fn gray_releases<'a>(
+        &'a self,
+        state: &'a State,
+        caller: &'a Caller,
+    ) -> impl Iterator<Item = PlanDocument<'a>> {
+        let all = state.gray_releases_in(&self.namespace);
+        all.filter(|it| self.selects(caller, it.0)).flat_map(|(key, releases)| {
+            let names = releases.iter().filter(|it| is_listed(it)).map(|it| it.name.to_string());
+            BTreeSet::from_iter(names).into_iter().map(|name| PlanDocument::Gray(key, name))
+        })
+    }
+
+    /// Orders the rollouts by ID, so that one that starts between two pages keeps its place.
+    fn rollouts<'a>(
+        &'a self,
+        state: &'a State,
+        caller: &'a Caller,
+        after: Option<&PlanCursor>,
+    ) -> impl Iterator<Item = PlanDocument<'a>> {
+        let first = if let Some(PlanCursor::Rollout(id, _)) = after { *id } else { 0 };
+        let open = [RolloutPhase::Pending, RolloutPhase::Active].map(|it| it.entries(state));
+        let open: BTreeMap<_, _> = open.into_iter().flatten().filter(|it| it.0 >= first).collect();
+        let all = open.into_values().filter_map(|entry| StoredRollout::decode(entry));
+        let selected =
+            all.filter(|it| it.rollout.keys().iter().any(|key| self.selects(caller, key)));
+        selected.flat_map(move |stored| {
+            let contents = query::open_contents(state, &stored);
+            let contents: BTreeMap<_, _> =
+                contents.filter(|it| self.selects(caller, &it.0)).collect();
+            let id = stored.rollout.id;
+            contents.into_iter().map(move |(key, version)| PlanDocument::Rollout(id, key, version))
+        })
     }
 
     fn selects(&self, caller: &Caller, key: &GroupKey) -> bool {
@@ -89,6 +149,23 @@ impl ValueReplacement {
     }
 }
 
+/// A content that a plan examines.
+enum PlanDocument<'a> {
+    Config(&'a GroupKey, &'a ConfigEntry),
+    Gray(&'a GroupKey, String),
+    Rollout(u64, GroupKey, ContentVersion),
+}
+
+impl PlanDocument<'_> {
+    fn cursor(&self) -> PlanCursor {
+        match self {
+            Self::Config(key, _) => PlanCursor::Config((*key).clone()),
+            Self::Gray(key, name) => PlanCursor::Gray((*key).clone(), name.clone()),
+            Self::Rollout(id, key, _) => PlanCursor::Rollout(*id, key.clone()),
+        }
+    }
+}
+
 struct ReplacementPage<'a> {
     request: &'a ValueReplacement,
     state: &'a State,
@@ -98,7 +175,23 @@ struct ReplacementPage<'a> {
 }
 
 impl ReplacementPage<'_> {
-    fn add(&mut self, key: &GroupKey, entry: &ConfigEntry) {
+    fn add(&mut self, document: PlanDocument<'_>) {
+        match document {
+            PlanDocument::Config(key, entry) => self.add_current(key, entry),
+            PlanDocument::Gray(key, name) => {
+                let subject = format!("gray release {name:?}");
+                let version = versions::content(self.state, key, &VersionSelector::Gray(name));
+                if let Ok(Some(version)) = version {
+                    self.add_skipped(key, &version, &subject);
+                }
+            }
+            PlanDocument::Rollout(id, key, version) => {
+                self.add_skipped(&key, &version, &format!("open rollout {id}"));
+            }
+        }
+    }
+
+    fn add_current(&mut self, key: &GroupKey, entry: &ConfigEntry) {
         if is_client_encrypted(key, &entry.detail().encrypted_data_key) {
             self.plan.encrypted += 1;
             return;
@@ -134,38 +227,62 @@ impl ReplacementPage<'_> {
             self.plan.unchanged.push(message);
         }
     }
+}
 
-    fn add_gray_releases(&mut self, caller: &Caller, cancellation: &Cancellation) {
-        let Self { request, state, .. } = *self;
-        let all = cancellation.until_canceled(state.all_gray_releases());
-        for (key, releases) in all.filter(|it| request.selects(caller, it.0)) {
-            for name in releases.iter().filter(|it| is_listed(it)).map(|it| it.name.to_string()) {
-                let subject = format!("gray release {name:?}");
-                if let Ok(Some(version)) =
-                    versions::content(state, key, &VersionSelector::Gray(name))
-                {
-                    self.add_skipped(key, &version, &subject);
-                }
-            }
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use quorate_core::command::{Command, Proposal, ProposalId, PublishGray, WriteSource};
+    use quorate_core::content::Md5;
+    use quorate_core::model::gray::GrayRule;
+    use quorate_core::time::{Revision, Timestamp};
+
+    use super::*;
+    use crate::audit::{Actor, AuditLog};
+    use crate::domain::operation::scan_cancellation::CancelGuard;
+
+    #[test]
+    fn interrupted_plan_has_a_cursor_and_continues_at_the_next_gray_release() {
+        let mut state = State::default();
+        for (revision, (name, tag)) in (1..).zip([("a", "x"), ("a", "y"), ("b", "x")]) {
+            let command = Command::PublishGray(PublishGray {
+                key: GroupKey::parse("public", "G", name).unwrap(),
+                rule: GrayRule::Tag(tag.into()),
+                content: Bytes::from("old"),
+                md5: Md5::compute(b"old"),
+                app: None,
+                encrypted_data_key: String::new(),
+                source: WriteSource::default(),
+                expected: None,
+            });
+            let id = ProposalId::default();
+            state.apply(Revision(revision), &Proposal { id, time: Timestamp::at(1), command });
         }
-    }
+        let snapshot = QuerySnapshot { state };
+        let request = ValueReplacement {
+            namespace: NamespaceId::public(),
+            group: None,
+            key: None,
+            inside: Vec::new(),
+            old: "old".to_owned(),
+            new: "new".to_owned(),
+            is_revealed: false,
+        };
+        let auditor = RevealAuditor { audit: &AuditLog::default(), actor: Actor::default() };
+        let guard = CancelGuard::default();
+        let cancellation = guard.cancellation();
+        let page = |after: Option<PlanCursor>| {
+            let caller = Caller::unrestricted();
+            request.plan(&snapshot, &caller, after.as_ref(), &auditor, &cancellation).unwrap()
+        };
+        let (whole, mut after) = page(None);
+        assert_eq!((whole.unchanged.len(), &after), (3, &None));
 
-    fn add_rollouts(&mut self, caller: &Caller, cancellation: &Cancellation) {
-        let Self { request, state, .. } = *self;
-        let open = [RolloutPhase::Pending, RolloutPhase::Active].map(|it| it.rollouts(state));
-        for stored in cancellation.until_canceled(open.into_iter().flatten()) {
-            if !stored.rollout.keys().iter().any(|key| request.selects(caller, key)) {
-                continue;
-            }
-            for (key, version) in query::open_contents(state, &stored) {
-                if request.selects(caller, &key) {
-                    self.add_skipped(
-                        &key,
-                        &version,
-                        &format!("open rollout {}", stored.rollout.id),
-                    );
-                }
-            }
+        drop(guard);
+        for (index, message) in whole.unchanged.into_iter().enumerate() {
+            let (part, next) = page(after);
+            assert_eq!((part.unchanged, next.is_some()), (vec![message], index < 2));
+            after = next;
         }
     }
 }

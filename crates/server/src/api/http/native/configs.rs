@@ -17,6 +17,8 @@ pub(crate) mod validate;
 
 use std::sync::Arc;
 
+use quorate_core::key::NamespaceId;
+
 use crate::api::http::native::pipeline::parameters::{
     QueryParameters, ROW_LIMITS, SEPARATOR, decode_cursor, encode_cursor, invalid_cursor,
 };
@@ -25,6 +27,7 @@ use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, UnusedEvidence};
 use crate::api::state::App;
+use crate::auth::Action;
 use crate::codec::time::duration_ms;
 use crate::domain::applications::usage::readers::UnusedFilter;
 use crate::domain::config::list::{
@@ -45,8 +48,12 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ConfigList
         .await?;
     let configs = page.rows.into_iter().map(|row| render(row, unused.as_deref())).collect();
     let next = page.next.as_ref().map(encode_list_cursor);
+    let namespace = parameters.namespace()?;
+    let namespace = namespace.as_ref().map(NamespaceId::as_str);
+    let group = parameters.text("group")?;
     let unused = unused.map(|it| UnusedBasis {
         is_conclusive: it.is_conclusive(),
+        is_partial: !request.caller().reads_every_config(Action::Read, namespace, group.as_deref()),
         observation: it.observation.clone(),
     });
     request.reply(&ConfigList { total: page.total, configs, next, unused })

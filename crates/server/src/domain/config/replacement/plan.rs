@@ -26,7 +26,12 @@ pub struct ReplacementPlan {
     /// The positions, from 0, of the request's inside keys that selected a value on this page.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub used_inside: BTreeSet<usize>,
-    /// Cursor to send as after for the next page, or null on the last page.
+    /// Whether the caller lacks r on some possible config in the namespace and group. It does not
+    /// tell whether such a config exists. Release 0.7.0 omits this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_partial: Option<bool>,
+    /// Cursor to send as after for the next page, or null on the last page. Publish nothing before
+    /// the last page.
     pub next: Option<String>,
 }
 

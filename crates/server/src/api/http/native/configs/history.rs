@@ -1,7 +1,5 @@
 //! Lists the history of all configurations.
 
-use std::time::{Duration, Instant};
-
 use quorate_core::command::Cause;
 use quorate_core::key::GroupKey;
 use quorate_core::model::history::Operation;
@@ -14,21 +12,23 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{
     HistoryList, HistoryOperation, HistoryRollout, HistoryRow, VersionAt,
 };
+use crate::api::state::ScanError;
 use crate::audit::{Actor, AuditLog};
 use crate::auth::{Allowed, Caller, Masked, Read};
 use crate::document::key_name::KeyName;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
-use crate::domain::config::key_history::{self, TouchQuery};
+use crate::domain::config::key_history::{self, TouchQuery, TouchedKeys, UnknownKeys};
 use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::safe_changes::rollout::origin::RolloutOrigins;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);
-const MAX_COMPARISON_TIME: Duration = Duration::from_secs(2);
 
 /// Lists config changes.
 pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryList>> {
@@ -74,17 +74,36 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryLis
     // `total` is the number of changes that the revision made. A client that receives fewer entries
     // knows that the others have expired or that it may not read them.
     let total = records.iter().filter_map(|(_, entry)| Some(entry.as_ref()?.parts)).max();
+    let config = keys.as_ref().and_then(|it| it.config.as_ref());
     let list = HistoryList {
         records: records.iter().map(|entry| to_row(entry, &origins)).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
         version_at: located.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
-        oldest: None,
+        oldest: config.and_then(|key| key_history::oldest_change(&state, key)),
+        is_busy: false,
     };
     let Some(keys) = keys else { return request.reply(&list) };
-    let job =
-        request.app.scan_documents(move |app, _| keys.add_to(list, &records, &state, &app.audit));
-    request.reply(&job.await.map_err(scan_failed)?)
+    let without_keys = list.clone();
+    let is_by_key = keys.only.is_some();
+    let job = request.app.scan_documents(move |app, cancellation| {
+        keys.add_to(list, &records, &state, &app.audit, cancellation)
+    });
+    match job.await {
+        Err(ScanError::Overloaded) => request.reply(&mark_uncompared(without_keys, is_by_key)),
+        list => request.reply(&list.map_err(scan_failed)?),
+    }
+}
+
+/// Marks the keys of each change as unknown. Clients of release 0.7.0 ignore `is_busy` and reject a
+/// new reason, so the rows have one that they know.
+fn mark_uncompared(mut list: HistoryList, is_by_key: bool) -> HistoryList {
+    let unknown = TouchedKeys { unknown: Some(UnknownKeys::Unavailable), ..TouchedKeys::default() };
+    list.records.retain_mut(|row| {
+        row.touched = row.gray_name.is_none().then(|| unknown.clone());
+        row.touched.is_some() || !is_by_key
+    });
+    HistoryList { is_busy: !list.records.is_empty(), ..list }
 }
 
 /// A request for the keys that each listed change touched.
@@ -125,15 +144,15 @@ impl KeyListing {
         entries: &[LoadedEntry],
         state: &QuerySnapshot,
         audit: &AuditLog,
+        cancellation: &Cancellation,
     ) -> HistoryList {
-        let started = Instant::now();
+        let timer = PageTimer::start(cancellation);
         let auditor = self.revealer.map(|actor| RevealAuditor { audit, actor });
         let query = TouchQuery {
             caller: &self.caller,
             only: self.only.as_ref(),
             auditor: auditor.as_ref(),
         };
-        list.oldest = self.config.and_then(|key| key_history::oldest_change(state, &key));
         for (row, (entry, _)) in std::mem::take(&mut list.records).into_iter().zip(entries) {
             let touched = query.compare(state, entry);
             if query.only.is_none()
@@ -141,7 +160,7 @@ impl KeyListing {
             {
                 list.records.push(HistoryRow { touched, ..row });
             }
-            if started.elapsed() >= MAX_COMPARISON_TIME {
+            if timer.is_over() {
                 list.next = Some(entry.id.to_string());
                 break;
             }
@@ -245,5 +264,24 @@ pub(crate) mod docs {
         ))
         .param(Param::after())
         .response(200, "One page of history. A short page is not necessarily the last; check next.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uncompared_list_keeps_every_change_that_may_have_touched_a_key() {
+        let gray = HistoryRow { gray_name: Some("beta".to_owned()), ..HistoryRow::default() };
+        let records = vec![HistoryRow::default(), gray];
+        let list = HistoryList { records, next: Some("7".to_owned()), ..HistoryList::default() };
+        let unavailable = Some(UnknownKeys::Unavailable);
+        for (is_by_key, expected) in [(false, &[unavailable, None][..]), (true, &[unavailable])] {
+            let marked = mark_uncompared(list.clone(), is_by_key);
+            let reasons = marked.records.iter().map(|it| it.touched.as_ref()?.unknown);
+            assert_eq!(Vec::from_iter(reasons), expected);
+            assert!(marked.is_busy && marked.next == list.next);
+        }
     }
 }

@@ -2,12 +2,15 @@
 
 use quorate_core::key::NamespaceId;
 
-use crate::api::http::native::pipeline::parameters::{encode_cursor, key_name};
+use crate::api::http::native::pipeline::parameters::{
+    SEPARATOR, decode_cursor, encode_cursor, invalid_cursor, key_name,
+};
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::replacement::ReplacementRequest;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::replacement::ValueReplacement;
+use crate::domain::config::replacement::cursor::PlanCursor;
 use crate::domain::config::replacement::plan::ReplacementPlan;
 
 const MAX_VALUE_BYTES: usize = 64 << 10;
@@ -46,13 +49,41 @@ pub(crate) async fn plan(request: NativeRequest) -> NativeResult<Json<Replacemen
              because others may need escaping there",
         ));
     }
-    let after = parameters.after()?;
+    let after = parameters.text("after")?;
+    let after = after.map(|it| decode_plan_cursor(&it).ok_or_else(invalid_cursor)).transpose()?;
     let job = request.app.scan_documents(move |app, cancellation| {
         let auditor = RevealAuditor { audit: &app.audit, actor };
         replacement.plan(&state, &caller, after.as_ref(), &auditor, cancellation)
     });
     let (plan, next) = job.await.map_err(scan_failed)??;
-    request.reply(&ReplacementPlan { next: next.as_ref().map(encode_cursor), ..plan })
+    request.reply(&ReplacementPlan { next: next.as_ref().map(encode_plan_cursor), ..plan })
+}
+
+/// Encodes a cursor. Release 0.7.0 understands that of a config, and rejects the others instead of
+/// skipping documents.
+fn encode_plan_cursor(cursor: &PlanCursor) -> String {
+    match cursor {
+        PlanCursor::Config(key) => encode_cursor(key),
+        PlanCursor::Gray(key, name) => {
+            format!("{}{SEPARATOR}gray{SEPARATOR}{name}", encode_cursor(key))
+        }
+        PlanCursor::Rollout(id, key) => {
+            format!("{}{SEPARATOR}rollout{SEPARATOR}{id}", encode_cursor(key))
+        }
+    }
+}
+
+fn decode_plan_cursor(text: &str) -> Option<PlanCursor> {
+    let Some((key_end, _)) = text.match_indices(SEPARATOR).nth(2) else {
+        return decode_cursor(text).map(PlanCursor::Config);
+    };
+    let (key, rest) = text.split_at_checked(key_end)?;
+    let key = decode_cursor(key)?;
+    match rest.strip_prefix(SEPARATOR)?.split_once(SEPARATOR)? {
+        ("gray", name) => Some(PlanCursor::Gray(key, name.to_owned())),
+        ("rollout", id) => Some(PlanCursor::Rollout(id.parse().ok()?, key)),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -75,5 +106,27 @@ pub(crate) mod docs {
         .param(Param::after())
         .body::<ReplacementRequest>()
         .response(200, "One page of the plan")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_cursor_of_a_config_is_also_a_key() {
+        let key = decode_cursor("dev~gray~rollout").unwrap();
+        for cursor in [
+            PlanCursor::Config(key.clone()),
+            PlanCursor::Gray(key.clone(), "labels_zone=a~b".to_owned()),
+            PlanCursor::Rollout(7, key),
+        ] {
+            let text = encode_plan_cursor(&cursor);
+            assert_eq!(decode_cursor(&text).is_some(), matches!(cursor, PlanCursor::Config(_)));
+            assert_eq!(decode_plan_cursor(&text), Some(cursor));
+        }
+        for text in ["a~b", "a~b~c~", "a~b~c~gray", "a~b~c~rollout~x", "a~b~c~other~1"] {
+            assert_eq!(decode_plan_cursor(text), None, "{text}");
+        }
     }
 }

@@ -50,6 +50,7 @@ async fn find(request: &NativeRequest, text: &str) -> NativeResult<Json<MatchLis
         unsearched: Some(found.unsearched).filter(|count| *count > 0),
         masked: Some(found.masked).filter(|count| *count > 0),
         unparsed: Some(found.unparsed).filter(|count| *count > 0),
+        is_partial: found.is_partial,
         next: found.next.as_ref().map(encode_cursor),
     })
 }

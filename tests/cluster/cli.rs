@@ -12,6 +12,7 @@ mod migrate_naming;
 mod migrate_rejected;
 mod migrate_sync;
 mod nacos_variables;
+mod query_failures;
 mod secret_files;
 mod sql_import;
 mod usage_errors;

@@ -2,6 +2,7 @@
 
 mod by_key;
 mod cli;
+mod partial_views;
 mod placeholder;
 mod promotion;
 mod replace;

@@ -77,9 +77,7 @@ async fn replacement_is_one_change_that_its_printed_command_undoes() {
         "dev/k/a.yaml: gray release \"tag_keeps\" keeps",
         "dev/k/c.xml: this file without keys",
         "dev/QUORATE/other.json: this QUORATE rule document",
-        "1 configuration could not be parsed",
         "1 configuration not searched",
-        "that you cannot read were not searched",
         "2 configurations would change",
     ];
     let output = masked.expect_output("nacos", &format!("{COMMAND} --dry-run"), 0, &plan).await;

@@ -3,7 +3,8 @@
 //! [`options`] holds the connection options, [`credentials`] authenticates a request, and
 //! [`failover`] selects the node for it. [`response`] and [`lenient_serde`] parse the result.
 //! [`resource_name`], [`current_config`], [`config_metadata`] and [`change_request`] describe
-//! configurations and changes to them, and [`identity`] describes the caller.
+//! configurations and changes to them, and [`identity`] describes the caller. [`older_release`]
+//! recognizes a server that is too old for a request.
 
 pub(crate) mod change_request;
 pub(crate) mod config_metadata;
@@ -14,6 +15,7 @@ pub(crate) mod endpoints;
 mod failover;
 pub(crate) mod identity;
 pub(crate) mod lenient_serde;
+pub(crate) mod older_release;
 mod options;
 pub(crate) mod resource_name;
 pub(crate) mod resource_pattern;

@@ -176,6 +176,7 @@ async fn older_server_is_named_as_reason_for_missing_checks() {
     });
     let printed = run(200, plan, &[]).await;
     assert!(printed.contains("too old to search for the old value in encoded forms"), "{printed}");
+    assert!(printed.contains("that you cannot read were not searched"), "{printed}");
     let message =
         "unknown field `inside`, expected one of `namespace`, `group`, `key`, `old`, `new`";
     let error = json!({"error": "invalid_request", "message": message});

@@ -13,6 +13,7 @@ use quorate::domain::applications::client_identity::NameSource;
 use quorate::domain::applications::usage::attribution::NamedReader;
 use quorate::domain::applications::usage::observation::Observation;
 
+use crate::cli::config::omissions;
 use crate::cli::context::paging::RowList;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
@@ -146,6 +147,9 @@ pub(in crate::cli) async fn unused(
     let notes = format!("{}{verdict}\n", observation_lines(&basis.observation));
     if ctx.is_json {
         notes.lines().for_each(print_error);
+    }
+    if pages.iter().any(|it| it.is_partial) {
+        omissions::note_unreadable("are not listed, even with masked read permission");
     }
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines = vec![row(["NAME", "LAST USED", "CHANGED", "BY"])];

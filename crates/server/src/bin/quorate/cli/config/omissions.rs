@@ -32,6 +32,11 @@ pub(in crate::cli) fn warn(omissions: &[Omission]) {
     }
 }
 
+/// Prints the note for a result that the user's permissions may have made partial.
+pub(in crate::cli) fn note_unreadable(effect: &str) {
+    print_error(&format!("note: configurations that you cannot read {effect}"));
+}
+
 /// Returns the line that counts the configurations that were left to Dubbo, if there are any.
 pub(super) fn dubbo_line(count: usize) -> String {
     match count {

@@ -170,7 +170,8 @@ async fn changes(
         let current = ctx.fetch_latest(&name).await?;
         ensure!(current.md5().as_ref() == Some(&config.md5), "{name} has {OUTDATED}");
         let change = publish(&name, &config.content, &FileMetadata::default(), &current);
-        ctx.warn_about_content(&name, change.content_type(), &change.content).await?;
+        let before = current.content().unwrap_or_default();
+        ctx.warn_if_worse(&name, change.content_type(), before, &change.content).await?;
         changes.push(change.into());
     }
     Ok(changes)

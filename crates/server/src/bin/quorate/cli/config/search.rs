@@ -1,6 +1,6 @@
 //! `quorate config search`.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use quorate::api::native_types::search::{MatchList, SearchMatch, SearchText};
 use quorate::codec::form::encoded;
 
@@ -8,53 +8,98 @@ use super::omissions;
 use crate::cli::args::data::parameter;
 use crate::cli::context::CommandContext;
 use crate::cli::context::paging::RowList;
+use crate::client::older_release;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};
+
+const ROUTE: &str = "/quorate/v1/search";
+
+/// What the pages of a search have left out.
+#[derive(Default)]
+struct SearchGaps {
+    unsearched: usize,
+    masked: usize,
+    unparsed: usize,
+    is_partial: bool,
+    is_older_server: bool,
+}
+
+impl SearchGaps {
+    /// Fetches one page, and adds its gaps.
+    async fn fetch(
+        &mut self,
+        ctx: &CommandContext,
+        path: &str,
+        text: &str,
+    ) -> Result<MatchList<Received<SearchMatch>>> {
+        // The text may be a secret, and proxies log URLs.
+        let body = SearchText { text: text.to_owned() };
+        let page: MatchList<_> = match ctx.server.post_json(path, &body).await {
+            // Release 0.6.0 takes the text only in the URL.
+            Err(error) if older_release::lacks_method(&error) => {
+                ensure!(
+                    !ctx.is_revealed,
+                    "the server is too old to search with --reveal without the text in the URL, \
+                     which proxies log: upgrade it"
+                );
+                self.is_older_server = true;
+                ctx.server.get_json(&format!("{path}&text={}", encoded(text))).await?
+            }
+            Err(error) if matches!(error_status(&error), Some(404 | 405)) => {
+                return Err(error)
+                    .context(format!("cannot search; a proxy must allow POST {ROUTE}"));
+            }
+            page => page?,
+        };
+        self.unsearched += page.unsearched.unwrap_or_default();
+        self.masked += page.masked.unwrap_or_default();
+        self.unparsed += page.unparsed.unwrap_or_default();
+        self.is_partial |= page.is_partial;
+        Ok(page)
+    }
+
+    fn print(&self, is_revealed: bool) {
+        let describe = |count: usize, text: &str| {
+            (count > 0).then(|| format!("{} {text}", pluralize(count, "configuration")))
+        };
+        let masking = [
+            describe(self.masked, "searched without masked values and comments"),
+            describe(self.unsearched, "not searched, because masking hides the whole content"),
+        ];
+        let masking: Vec<_> = masking.into_iter().flatten().collect();
+        if !masking.is_empty() {
+            let flag = if is_revealed { "--reveal" } else { "pass --reveal, which" };
+            let gaps = masking.join(", and ");
+            print_error(&format!("warning: {gaps}; {flag} requires read permission"));
+        }
+        if let Some(gap) =
+            describe(self.unparsed, "could not be parsed, so only the text was searched")
+        {
+            print_error(&format!("warning: {gap}"));
+        }
+        if self.is_older_server {
+            print_error(
+                "warning: the server is too old to find keys, or to count all skipped configurations",
+            );
+        }
+        if self.is_partial {
+            omissions::note_unreadable("were not searched");
+        }
+    }
+}
 
 pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Result<String> {
     let group = ctx.group();
     let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
     let filter = parameter("group", group.map(str::to_owned));
-    let path = format!("/quorate/v1/search?{}{filter}lines=100&{reveal}", ctx.namespace_query());
-    let mut unsearched = 0;
-    let mut masked = 0;
-    let mut unparsed = 0;
-    let mut is_older = false;
-    let fetch = async |path: String| {
-        // The text may be a secret, and proxies log URLs.
-        let page: MatchList<_> =
-            match ctx.server.post_json(&path, &SearchText { text: text.to_owned() }).await {
-                // Release 0.6.0 takes the text only in the URL.
-                Err(error) if matches!(error_status(&error), Some(404 | 405)) => {
-                    is_older = true;
-                    ctx.server.get_json(&format!("{path}&text={}", encoded(text))).await?
-                }
-                page => page?,
-            };
-        unsearched += page.unsearched.unwrap_or_default();
-        masked += page.masked.unwrap_or_default();
-        unparsed += page.unparsed.unwrap_or_default();
-        Ok(page)
-    };
+    let path = format!("{ROUTE}?{}{filter}lines=100&{reveal}", ctx.namespace_query());
+    let mut gaps = SearchGaps::default();
+    let fetch = async |path: String| gaps.fetch(ctx, &path, text).await;
     // Older servers ignore the group.
     let RowList { rows, is_truncated } =
         ctx.rows_from::<SearchMatch>(&path, limit, group, fetch).await?;
-    let flag = if ctx.is_revealed { "--reveal" } else { "pass --reveal, which" };
-    let advice = format!("{flag} requires read permission");
-    let warn = |count: usize, text: &str| {
-        if count > 0 {
-            print_error(&format!("warning: {} {text}", pluralize(count, "configuration")));
-        }
-    };
-    warn(unsearched, &format!("not searched, because masking hides the whole content; {advice}"));
-    warn(masked, &format!("searched without masked values and comments; {advice}"));
-    warn(unparsed, "could not be parsed, so only the text was searched");
-    if is_older {
-        print_error(
-            "warning: the server is too old to find keys, or to report skipped masked values",
-        );
-    }
+    gaps.print(ctx.is_revealed);
     let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
     omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);
     Ok(ctx.format_rows(&rows, |rows| {

@@ -19,6 +19,7 @@ use quorate_core::content::ContentType;
 use super::{DiffSide, unified_diff};
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
+use crate::client::older_release;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::print_error;
@@ -113,7 +114,7 @@ impl CommandContext {
         let path = format!("/quorate/v1/configs/masking?namespace={}", encoded(namespace));
         let patterns = match self.server.get_json::<MaskingInfo>(&path).await {
             // Servers without masking lack the route.
-            Err(error) if error_status(&error) == Some(404) => None,
+            Err(error) if older_release::lacks_route(&error) => None,
             info => info?.rules,
         };
         let rules = patterns.map(SecretRules::compile).transpose();
@@ -133,7 +134,7 @@ impl CommandContext {
             .get_json::<ContentDiff>(&format!("/quorate/v1/configs/diff?{query}"))
             .await
         {
-            Err(error) if error_status(&error) != Some(404) => Err(error),
+            Err(error) if !older_release::lacks_route(&error) => Err(error),
             Ok(_) | Err(_) => Ok(()),
         }
     }

@@ -105,8 +105,18 @@ async fn fetch(
 ) -> Result<(RowList<HistoryRow>, Option<OldestChange>)> {
     let path = format!("/quorate/v1/history?{query}&reveal={}&", ctx.is_revealed);
     let mut oldest = None;
-    let inspect = |page: &HistoryList<Received<HistoryRow>>| oldest = page.oldest;
+    let mut uncompared = 0;
+    let inspect = |page: &HistoryList<Received<HistoryRow>>| {
+        oldest = page.oldest;
+        uncompared += if page.is_busy { page.records.len() } else { 0 };
+    };
     let list = ctx.inspected_rows::<HistoryRow>(&path, limit, None, inspect).await?;
+    if uncompared > 0 {
+        print_error(&format!(
+            "warning: the server is too busy to compare the keys of {}; try again later",
+            pluralize(uncompared, "change")
+        ));
+    }
     let reasons = list.rows.iter().filter_map(|it| it.touched.as_ref()?.unknown);
     let unparsed = reasons.filter(|it| *it == UnknownKeys::Unparsed).count();
     if unparsed > 0 {

@@ -17,6 +17,10 @@ use crate::terminal::output::print_error;
 /// close the connection during the upload.
 const LARGE_CONTENT_BYTES: usize = 64 << 10;
 
+fn checked_type<'a>(name: &ResourceName, content_type: &'a str) -> &'a str {
+    if content_type.is_empty() { content_type_for(&name.name) } else { content_type }
+}
+
 impl CommandContext {
     /// Returns the first syntax error in `content`, or its likely mistakes.
     async fn check_syntax(&self, content_type: &str, content: &str) -> Result<SyntaxCheck> {
@@ -49,8 +53,7 @@ impl CommandContext {
         if let Some(pitfall) = kind.and_then(|it| Pitfall::of_type(&name.name, it)) {
             print_error(&format!("warning: {name}: {pitfall}"));
         }
-        let content_type =
-            if content_type.is_empty() { content_type_for(&name.name) } else { content_type };
+        let content_type = checked_type(name, content_type);
         let SyntaxCheck { mistake, warnings } = self.check_syntax(content_type, content).await?;
         let prefix =
             mistake.as_ref().map_or(String::new(), |_| format!("invalid {content_type} in "));
@@ -58,6 +61,27 @@ impl CommandContext {
             print_error(&format!("warning: {prefix}{name}: line {line}, column {column}: {text}"));
         }
         Ok(mistake.is_some() || !warnings.is_empty())
+    }
+
+    /// Like [`Self::warn_about_content`], but only if `after` has more problems than `before`.
+    pub(in crate::cli::config) async fn warn_if_worse(
+        &self,
+        name: &ResourceName,
+        content_type: &str,
+        before: &str,
+        after: &str,
+    ) -> Result<()> {
+        let checked_type = checked_type(name, content_type);
+        let count = async |content| {
+            let SyntaxCheck { mistake, warnings } =
+                self.check_syntax(checked_type, content).await?;
+            anyhow::Ok((mistake.is_some(), warnings.len()))
+        };
+        let problems = count(after).await?;
+        if problems > (false, 0) && problems > count(before).await? {
+            self.warn_about_content(name, content_type, after).await?;
+        }
+        Ok(())
     }
 
     async fn is_reachable(&self) -> bool {

@@ -10,16 +10,18 @@ use quorate::domain::config::masking::view::PLACEHOLDER;
 use quorate::domain::config::replacement::plan::{ReplacedConfig, ReplacementPlan};
 use serde::Serialize;
 
+use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::change_request::{MAX_BATCH_BYTES, MAX_CHANGES};
+use crate::client::older_release;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{ServerError, error_status};
+use crate::client::response::ServerError;
 use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
 
 /// Maximum number of applications in a row of the table.
 const MAX_APPLICATIONS: usize = 5;
 
-/// Returns all pages of the plan.
+/// Returns all pages of the plan. Fails if one is missing, so that no part of a plan is published.
 pub(super) async fn fetch(
     ctx: &CommandContext,
     request: &ReplacementRequest,
@@ -32,7 +34,7 @@ pub(super) async fn fetch(
             ctx.is_revealed
         );
         let page: ReplacementPlan = match ctx.server.post_json(&path, request).await {
-            Err(error) if error_status(&error) == Some(404) => {
+            Err(error) if older_release::lacks_route(&error) => {
                 bail!("the server does not support `config replace`: upgrade it")
             }
             Err(error) if rejects_inside(&error) => bail!(
@@ -47,6 +49,8 @@ pub(super) async fn fetch(
         plan.unparsed += page.unparsed;
         plan.encrypted += page.encrypted;
         plan.checks_encodings &= page.checks_encodings;
+        // Release 0.7.0 does not say whether the user may read everything.
+        plan.is_partial = plan.is_partial.max(Some(page.is_partial.unwrap_or(true)));
         plan.used_inside.extend(page.used_inside);
         let bytes: usize = plan.configs.iter().map(|it| it.content.len()).sum();
         ensure!(
@@ -82,15 +86,20 @@ pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan) {
              percent-encoding, XML entities, and the escapes of JSON and properties",
         );
     }
+    // The server names each such file that has the text, unless the file doubles a quote of the text
+    // or folds its whitespace.
+    let needs_parser = request.old.contains(|it: char| it == '\'' || it.is_whitespace());
     for (count, text) in [
-        (plan.unparsed, "could not be parsed"),
+        (if needs_parser { plan.unparsed } else { 0 }, "could not be parsed"),
         (plan.encrypted, "not searched, because of client-side encryption"),
     ] {
         if count > 0 {
             print_error(&format!("warning: {} {text}", pluralize(count, "configuration")));
         }
     }
-    print_error("note: configurations that you cannot read were not searched");
+    if plan.is_partial == Some(true) {
+        omissions::note_unreadable("were not searched");
+    }
 }
 
 /// One changed configuration, without any value.

@@ -34,6 +34,18 @@ test("the history names the keys of each change, and lists the values of one", a
   await close();
 });
 
+test("a busy node lists the changes, and says that their keys are unknown", async () => {
+  const { page, close } = await world.enter("/console/configs");
+  await page.route("**/quorate/v1/history?*", async (route) => {
+    const json = await (await route.fetch()).json();
+    for (const record of json.records) record.touched = { keys: [], total: 0, unknown: "unavailable" };
+    await route.fulfill({ json: { ...json, isBusy: true } });
+  });
+  await page.getByRole("link", { name: "Changes", exact: true }).click();
+  await page.getByRole("row", { name: "wide.yaml" }).getByText("the node is busy").waitFor();
+  await close();
+});
+
 test("a masked writer sees uncompared keys, and the end of a trimmed history", async () => {
   // A config keeps at most 100 old versions.
   for (let n = 0; n < 105; n++) await publish("db.yaml", `password: Hunter2pass\nsize: ${n}\n`);

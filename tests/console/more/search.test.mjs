@@ -96,7 +96,9 @@ test("only an unrevealed search falls back to GET on an older node", async () =>
   await button(page, "Reveal").waitFor();
   const urls = recordUrls(page);
   await page.route("**/quorate/v1/search?*", (route) =>
-    route.request().method() === "POST" ? route.fulfill({ status: 405 }) : route.continue(),
+    route.request().method() === "POST"
+      ? route.fulfill({ status: 405, headers: { "Quorate-Error": "invalid_request" } })
+      : route.continue(),
   );
   await button(page, "Reveal").click();
   await page.getByText("This node runs an older release").waitFor();
@@ -104,4 +106,53 @@ test("only an unrevealed search falls back to GET on an older node", async () =>
   await page.getByRole("link", { name: "maxSize: 5" }).waitFor();
   assert.doesNotMatch(urls.join(), /Hunter/);
   await close();
+});
+
+test("a proxy's 404 or 405 never moves the text into a URL", async () => {
+  for (const status of [404, 405]) {
+    const { page, close } = await world.enter("/console/search");
+    const urls = recordUrls(page);
+    await page.route("**/quorate/v1/search?*", (route) => route.fulfill({ status, json: { status } }));
+    await input(page).fill(SECRET);
+    await page.getByText("A proxy must allow POST").waitFor();
+    assert.doesNotMatch(urls.join(), /Hunter/);
+    await close();
+  }
+});
+
+test("a proxy's 404 does not turn masking off", async () => {
+  const { page, close } = await world.enter("/console/configs");
+  await page.route("**/quorate/v1/configs/diff?*", (route) => route.fulfill({ status: 404 }));
+  await page.getByRole("link", { name: "db.yaml" }).click();
+  await page.getByText("HTTP 404").waitFor();
+  assert.equal(await page.getByText(SECRET).count(), 0);
+  await close();
+});
+
+test("a match stays selected in the masked view and after a reveal", async () => {
+  const content = `# mail\n\nmail:\n  password: Other2pass\n  relay:\n    host: smtp1\n    port: 25\n`;
+  await world.server.publish("mail.yaml", content, { type: "yaml" });
+  for (const isRevealed of [false, true]) {
+    const { page, close } = await world.enter("/console/search?q=smtp1");
+    const selected = (text) => page.locator(".cm-activeLine").getByText(text).waitFor();
+    if (isRevealed) await button(page, "Reveal").click();
+    await page.getByRole("link", { name: isRevealed ? "host: smtp1" : "host = smtp1" }).click();
+    await selected("smtp1");
+    await button(page, "Reveal and edit").click();
+    await page.getByText("Other2pass").waitFor();
+    await selected("smtp1");
+    await close();
+  }
+});
+
+test("only a user who may not read the whole scope is told that results may be partial", async () => {
+  await createUser(world.server, "team", { "public:DEFAULT_GROUP:config/*": "r" });
+  for (const path of ["/console/search?q=password", "/console/configs?unused=30d"]) {
+    for (const user of ["team", undefined]) {
+      const { page, close } = await (user ? enterAs(world, user, path) : world.enter(path));
+      await page.getByRole("link", { name: /\.yaml/ }).first().waitFor();
+      assert.equal(await page.getByText("Configurations that you cannot read").count(), user ? 1 : 0, path);
+      await close();
+    }
+  }
 });

@@ -29,6 +29,8 @@ export interface Change extends ConfigKey {
   grayName: string | null;
   note: string;
   touched?: WireChange["touched"];
+  /** Whether the keys are unknown because the node was too busy to compare them. */
+  isBusy?: boolean;
   /** The retained rollout that published the change. */
   rollout?: WireChange["rollout"];
 }
@@ -80,8 +82,8 @@ export async function listHistory(
   signal?: AbortSignal,
 ): Promise<CursorPage<Change> & { oldest: OldestChange | undefined }> {
   const params = { namespace, group, dataId: id, name, kind, removed: isRemoved, keys, key, limit: 50, after };
-  const { records, next, oldest } = await requestJson("GET", "/quorate/v1/history", { params, signal });
-  return { items: records.map(toChange), next, oldest };
+  const { records, next, oldest, isBusy = false } = await requestJson("GET", "/quorate/v1/history", { params, signal });
+  return { items: records.map((it) => Object.assign(toChange(it), { isBusy })), next, oldest };
 }
 
 /** Returns the changes that were made atomically in one revision. */

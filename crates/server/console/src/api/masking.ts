@@ -28,13 +28,7 @@ export async function getDiff(request: DiffRequest, reveal: boolean, signal?: Ab
 
 /** Returns whether the user sees a config masked, without reading any content. */
 export async function getMasking(key: ConfigKey, signal?: AbortSignal): Promise<Masking> {
-  try {
-    return await getDiff({ key, from: "absent", to: "absent" }, false, signal);
-  } catch (error) {
-    // During an upgrade, a node of an older release has no masking.
-    if (isNotFound(error)) return { isMasked: false, mayReveal: true };
-    throw error;
-  }
+  return await getDiff({ key, from: "absent", to: "absent" }, false, signal);
 }
 
 /** Records in the audit log that the user reveals a config. Fails without read permission. */
@@ -58,7 +52,7 @@ export async function getMaskedVersion(
 ): Promise<MaskedVersion | undefined> {
   if (version === "absent") return undefined;
   try {
-    const params = { ...keyParams(key), version };
+    const params = { ...keyParams(key), version, sourceLines: version === "current" || undefined };
     const wire = await requestJson("GET", "/quorate/v1/configs/view", { params, signal });
     const { dataId, content, app, time, ...same } = wire;
     return { ...same, id: dataId, maskedText: content, application: app, modified: time };

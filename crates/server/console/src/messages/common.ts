@@ -161,6 +161,11 @@ export const COMMON = {
     "This node runs an older release, so keys and masked values were not searched.",
     "该节点版本较旧，配置项和脱敏值未被搜索。",
   ],
+  searchBlocked: [
+    "The search was not accepted. A proxy must allow POST /quorate/v1/search.",
+    "搜索请求未被接受。代理必须允许 POST /quorate/v1/search。",
+  ],
+  searchPartial: ["Configurations that you cannot read were not searched.", "你无权读取的配置未被搜索。"],
   searchServiceLimit: ["Only the first {n} services were searched.", "仅搜索了前 {n} 个服务。"],
   searchReplaceHint: [
     "To replace a value everywhere, run quorate config replace. See docs/guides/keys.md in the Quorate repository.",

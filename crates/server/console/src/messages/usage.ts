@@ -40,5 +40,9 @@ export const USAGE = {
     "The records for this period are incomplete, so these configurations may be new or still in use.",
     "该时间段的记录不完整，这些配置可能是新建的，或仍在使用。",
   ],
+  unusedPartial: [
+    "Configurations that you cannot read are not listed, even with masked read permission.",
+    "你无权读取的配置不会列出，即使你有脱敏读取权限。",
+  ],
   unusedUnsupported: ["This node must be upgraded to list unused configurations.", "此节点需要升级才能列出未使用的配置。"],
 } as const;

@@ -10,13 +10,14 @@ import { Table } from "../../components/table.tsx";
 import { author } from "../../display_name.ts";
 import { usePagedQuery } from "../../hooks/query.ts";
 import { formatDateTime, t } from "../../i18n.ts";
-import { describeHistoryEnd } from "./touched_keys.tsx";
+import { describeHistoryEnd, describeUnknownKeys } from "./touched_keys.tsx";
 
 const COLUMNS = ["changeRevision", "changeTime", "changeAuthor", "keyHistoryValue", "changeNote"] as const;
 
-function Values({ change: { touched }, name }: { change: Change; name: string }): JSX.Element {
+function Values({ change: entry, name }: { change: Change; name: string }): JSX.Element {
+  const { touched } = entry;
   // An older node ignores the key, and lists every change.
-  if (touched?.unknown !== null) return <span class="muted">{t(`touched_${touched?.unknown ?? "unavailable"}`)}</span>;
+  if (touched?.unknown !== null) return <span class="muted">{describeUnknownKeys(entry)}</span>;
   const omitted = touched.total - touched.keys.length;
   return (
     <>

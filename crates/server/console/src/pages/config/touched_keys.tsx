@@ -14,10 +14,16 @@ interface TouchedKeysProps {
   onSelect?: (key: string) => void;
 }
 
-export function TouchedKeys({ change: { touched, operation }, max, onSelect }: TouchedKeysProps): JSX.Element | null {
+/** Explains why the keys of a change are unknown. */
+export const describeUnknownKeys = ({ touched, isBusy }: Change): string =>
+  t(isBusy ? "touched_busy" : `touched_${touched?.unknown ?? "unavailable"}`);
+
+export function TouchedKeys({ change: entry, max, onSelect }: TouchedKeysProps): JSX.Element | null {
+  const { touched, operation } = entry;
   if (touched === undefined || operation === "earlier") return null;
   const { keys, total, unknown } = touched;
-  if (unknown !== null || total === 0) return <span class="touched-keys">{t(`touched_${unknown ?? "none"}`)}</span>;
+  if (unknown !== null) return <span class="touched-keys">{describeUnknownKeys(entry)}</span>;
+  if (total === 0) return <span class="touched-keys">{t("touched_none")}</span>;
   const shown = keys.slice(0, max);
   return (
     <span class="touched-keys">

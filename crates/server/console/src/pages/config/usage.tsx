@@ -59,6 +59,7 @@ export function UnusedNotice({ basis }: { basis: UnusedBasis }): JSX.Element {
       <IncompleteResults unreachableNodes={basis.silentNodes} />
       <Alert tone={basis.isConclusive ? "info" : "warn"}>
         {t(basis.isConclusive ? "unusedConclusive" : "unusedInconclusive")} {observationText(basis)}
+        {basis.isPartial && ` ${t("unusedPartial")}`}
       </Alert>
     </>
   );

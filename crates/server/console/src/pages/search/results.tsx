@@ -50,10 +50,15 @@ function ResultLink({
   );
 }
 
+/** Returns the link to a line. The lines of a masked view are not those of the stored content. */
+function lineHref({ namespace: ns, group, dataId: id, line, isMasked }: Match): string {
+  return href("config", { ns, group, id, [isMasked ? "viewLine" : "line"]: String(line) });
+}
+
 function Line({ result }: { result: Match }): JSX.Element {
-  const { namespace: ns, group, dataId, line, column, before, match, after, isCut } = result;
+  const { line, column, before, match, after, isCut } = result;
   return (
-    <a class="search-line" href={href("config", { ns, group, id: dataId, line: String(line) })}>
+    <a class="search-line" href={lineHref(result)}>
       <span class="muted">{line}</span>
       <code>
         {before.length < column - 1 ? "…" : ""}
@@ -89,7 +94,7 @@ function Configs({ all }: { all: Match[] }): JSX.Element {
               <Line key={it.line} result={it} />
             ))}
             {next !== undefined && (
-              <a class="search-line" href={href("config", { ns, group, id: dataId, line: String(next.line) })}>
+              <a class="search-line" href={lineHref(next)}>
                 <span class="muted" />
                 <span class="muted">{t("moreLines")}</span>
               </a>
@@ -110,23 +115,26 @@ function SkippedNotes({ pages, request, onToggleReveal }: RevealProps & { pages:
   const { namespace, reveal } = request;
   const count = (field: "masked" | "unsearched" | "unparsed") => pages.reduce((sum, it) => sum + (it[field] ?? 0), 0);
   const mayRead = namespace === undefined ? canAnywhere("r", "configs") : can("r", { namespace, kind: "configs" });
-  const revealButton = mayRead && !reveal && (
+  const isMasked = count("masked") + count("unsearched") > 0;
+  const toggle = mayRead && (
     <button type="button" class="button small" onClick={onToggleReveal}>
-      <Icon name="eye" />
-      {t("reveal")}
+      <Icon name={reveal ? "lock" : "eye"} />
+      {t(reveal ? "maskAgain" : "reveal")}
     </button>
   );
   return (
     <>
-      {count("masked") + count("unsearched") > 0 && (
-        <Alert tone="warn" actions={revealButton}>
+      {reveal && !isMasked && <MaskingNotice isRevealed mayReveal onToggle={onToggleReveal} />}
+      {isMasked && (
+        <Alert tone="warn" actions={toggle} {...(reveal && { title: t("revealedTitle") })}>
           {count("masked") > 0 && `${t("searchMasked", { n: count("masked") })} `}
           {count("unsearched") > 0 && `${t("searchIncomplete", { n: count("unsearched") })} `}
-          {t(revealButton ? "searchRevealHint" : "searchNeedsRead")}
+          {t(mayRead && !reveal ? "searchRevealHint" : "searchNeedsRead")}
         </Alert>
       )}
       {pages.some((it) => it.isOlderNode) && <Alert tone="warn">{t("searchOlderNode")}</Alert>}
       {count("unparsed") > 0 && <p class="muted">{t("searchUnparsed", { n: count("unparsed") })}</p>}
+      {pages.some((it) => it.isPartial) && <p class="muted">{t("searchPartial")}</p>}
     </>
   );
 }
@@ -149,7 +157,6 @@ function Matches({ request, names, onToggleReveal }: RevealProps & { names: Name
   const isNothing = isDone && more === undefined && isEmpty && (error ?? configs.error) === undefined;
   return (
     <>
-      {request.reveal && <MaskingNotice isRevealed mayReveal onToggle={onToggleReveal} />}
       <SkippedNotes pages={items.filter((it) => "page" in it)} request={request} onToggleReveal={onToggleReveal} />
       {names.isPartial && <p class="muted">{t("searchServiceLimit", { n: MAX_SEARCHED_SERVICES })}</p>}
       <ul class="search-results" aria-busy={!isDone} hidden={isEmpty}>

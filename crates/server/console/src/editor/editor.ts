@@ -198,6 +198,8 @@ export function edit(host: HTMLElement, options: EditOptions): EditorHandle {
   const setups = setup(ends, options, format, options.onChange);
   // Tab indents only in the editor. In the diff view, it moves the focus to the dialog's buttons.
   const extensions = options.onChange === undefined ? setups : [...setups, keymap.of([indentWithTab])];
+  // A read-only view has no active line, unless a link has selected one.
+  if (options.onChange === undefined && options.line > 1) extensions.push(highlightActiveLine());
   const state = EditorState.create({ doc: options.text, extensions });
   const view = new EditorView({ state, parent: root, root });
   if (options.line > 1) {

@@ -14,7 +14,7 @@ use super::apps::{
     wait_for_listeners,
 };
 use crate::cli::doctor::wait_for_problems;
-use crate::harness::{Cluster, GrpcClient, Key, StagedChange, wait_until_eq};
+use crate::harness::{Cluster, GrpcClient, Key, StagedChange, quorate, wait_until_eq};
 
 #[tokio::test]
 async fn gates_roll_back_bad_changes() {
@@ -76,6 +76,28 @@ async fn doctor_lists_rollback_until_config_changes() {
     assert!(text.contains("public/G/app") && text.contains("The clients gate failed"), "{text}");
     cluster.client(0).publish(&key, "fixed").await.acknowledged();
     wait_for_problems(&cluster.nodes()[0], &[]).await;
+}
+
+#[tokio::test]
+async fn wait_names_crashed_canary_instead_of_counting_no_client() {
+    let cluster = fast_node().await;
+    let key = create(&cluster, "app").await;
+    let mut apps = JoinSet::new();
+    for number in 1..=5 {
+        let ip = Ipv4Addr::new(127, 0, 1, number);
+        let app = poll_until(cluster.client(0), ip, &key, "bad");
+        apps.spawn(async move {
+            app.await;
+            ip
+        });
+    }
+    wait_for_listeners(cluster.client(0), &key, 5).await;
+    let id = roll_out(&cluster, &key, json!([])).await.get().await["id"].to_string();
+    let server = format!("http://{}", cluster.client(0).address());
+    let text = quorate(&["rollout", "wait", &id, "--server", &server]).await.stdout;
+    let canary = apps.try_join_next().unwrap().unwrap();
+    assert!(text.ends_with(&format!("Lost: {canary}.\n")), "{text}");
+    assert!(text.contains("  running: Step 1/2") && !text.contains("0 of 4 clients"), "{text}");
 }
 
 /// Rolls out `bad`, beginning with one client.

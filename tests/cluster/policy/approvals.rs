@@ -66,10 +66,9 @@ async fn reviewer_skips_steps_of_config_without_listeners() {
     let id = admin.request(&json!({"changes": admin.changes(GROUP, "app", "fixed")})).await;
     let resumed = admin.post(&format!("rollouts/{id}/resume"), &json!({"skipSteps": true})).await;
     assert_error(&resumed, 400, "invalid_request", "only to an approval");
-    reviewer
-        .cli(&["rollout", "approve", &id.to_string(), "--skip-steps"], "")
-        .await
-        .expect_success();
+    let approved = reviewer.cli(&["rollout", "approve", &id.to_string(), "--skip-steps"], "").await;
+    let text = approved.expect_success();
+    assert!(text.starts_with("approved; ") && !text.contains("leader"), "{text}");
     admin.wait_for_state(id, "completed").await;
     assert_eq!(admin.read(GROUP, "app").await.as_deref(), Some("fixed"));
 }

@@ -32,7 +32,7 @@ pub struct ListenerFacts {
     name_source: NameSource,
     #[serde(skip_serializing_if = "Option::is_none")]
     client_id: Option<String>,
-    /// Release 0.7.0 omits it.
+    /// Present with all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<HoldingState>,
     /// Revision that wrote the content that the client holds.
@@ -150,8 +150,11 @@ fn combine(
     running: &RunningClients,
     mut gaps: BTreeSet<HoldingGap>,
 ) -> DescribedListeners {
-    let (facts, listed) = find_facts(viewer, &listeners, running);
+    let (mut facts, listed) = find_facts(viewer, &listeners, running);
     let known = query.map(|query| {
+        for (ConfigListener { client, .. }, facts) in listeners.iter().zip(&mut facts) {
+            facts.state = Some(HoldingState::new(client.is_current, facts.gray_release.as_deref()));
+        }
         let mut holders = running.holders(node, |key| *key == *query.key, &mut gaps);
         holders.retain(|it| !listed.contains(&std::ptr::from_ref(it.process)));
         count(viewer, &query, &facts, &holders, running)
@@ -197,15 +200,14 @@ fn find_facts(
             .or_else(|| candidates.iter().rposition(|it| *it.0 == config));
         let (used, process) = at.map(|at| candidates.remove(at)).map(|it| (it.1, it.2)).unzip();
         let (name, name_source) = process.map_or_else(|| sender.name([]), |it| it.name(viewer));
-        let gray_release = used.and_then(|it| it.gray_release.clone());
         listed.extend(process.map(std::ptr::from_ref));
         all.push(ListenerFacts {
             application: name.to_owned(),
             name_source,
             client_id: process.map(ClientProcess::client_id),
-            state: Some(HoldingState::new(client.is_current, gray_release.as_deref())),
+            state: None,
             revision: used.map(|it| it.held.revision).filter(|it| *it > 0),
-            gray_release,
+            gray_release: used.and_then(|it| it.gray_release.clone()),
         });
     }
     (all, listed)

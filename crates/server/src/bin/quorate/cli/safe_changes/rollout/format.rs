@@ -86,19 +86,23 @@ fn state_name(state: RolloutState) -> String {
 
 fn step_status(rollout: &RolloutView) -> String {
     let mut parts = vec![format!("Step {}", position(rollout))];
-    // A canary that has crashed no longer counts as updated, so the count would hide it.
-    let failing = rollout.gates.iter().filter(|it| !it.has_passed());
-    let lost: Vec<_> = failing.flat_map(|it| &it.lost_addresses).map(String::as_str).collect();
-    if lost.is_empty() {
-        let clients = rollout.clients;
-        parts.extend(clients.map(|it| format!("{} of {} clients updated", it.updated, it.total)));
-    } else {
-        parts.push(format!("lost {}", lost.join(" and ")));
-    }
+    parts.extend(delivery(rollout));
     let gates = rollout.gates.iter();
     parts.extend(gates.map(|gate| format!("{} gate {}", gate.kind, plain_text(&gate.status))));
     parts.extend(rollout.bake_ends.map(|time| format!("baking until {}", iso8601(time))));
     format!("{}.", parts.join(", "))
+}
+
+/// Names the lost clients of the cohort, or else counts the updated ones. A canary that has crashed
+/// no longer listens, so a count of zero would suggest that no client received the change.
+fn delivery(rollout: &RolloutView) -> Option<String> {
+    let blocking = rollout.gates.iter().filter(|it| !it.has_passed());
+    let lost: Vec<_> = blocking.flat_map(|it| &it.lost_addresses).map(String::as_str).collect();
+    if !lost.is_empty() {
+        return Some(format!("lost {}", lost.join(" and ")));
+    }
+    let clients = rollout.clients.filter(|it| it.updated > 0)?;
+    Some(format!("{} of {} clients updated", clients.updated, clients.total))
 }
 
 /// Formats a timeline entry as one line.

@@ -37,7 +37,7 @@ async function openConnection(server, module, identity) {
     for (const [, type, requestId] of String(pushes).matchAll(/([A-Z]\w+)Request.*?"requestId":"(\w+)"/gs))
       stream.write(encode(`${type}Response`, { resultCode: 200, requestId }, identity));
   });
-  const labels = { source: "sdk", module, AppName: "unknown" };
+  const labels = { source: "sdk", module, AppName: "unknown", ...identity.labels };
   const clientVersion = `Nacos-Java-Client:v${identity.version ?? "2.5.1"}`;
   stream.write(encode("ConnectionSetupRequest", { clientVersion, labels }, identity));
   await until("the connection setup", async () => (await call("HealthCheck")).resultCode === 200);
@@ -46,8 +46,8 @@ async function openConnection(server, module, identity) {
 
 /** Starts a process that reads and listens to configs, registers `service` and subscribes to the services in `calls`. */
 export async function startProcess(server, service, ip, options = {}) {
-  const { namespace = "public", listens = [], reads = [], calls = [], version } = options;
-  const identity = { ip, version, token: options.token ?? (await server.logIn()) };
+  const { namespace = "public", listens = [], reads = [], calls = [], version, labels } = options;
+  const identity = { ip, version, labels, token: options.token ?? (await server.logIn()) };
   const md5s = new Map();
   const connections = [];
   const kill = () => connections.splice(0).forEach((it) => it.close());

@@ -9,7 +9,8 @@
 //!   in each of its [`profiles`].
 //! - [`merge`] copies keys between texts with [`edit`], and verifies the result. [`lookup`] reads
 //!   and sets one key. [`padding`] changes the text but no value.
-//! - [`key_name`] finds a key in any spelling, and [`replace`] finds and changes a value.
+//! - [`key_name`] is the only parser and matcher of a key's name, with the spellings that
+//!   [`key_path`] defines. [`locate`] finds a key in a text, and [`replace`] changes a value.
 
 mod edit;
 pub mod error;
@@ -19,7 +20,9 @@ pub mod format;
 pub(crate) mod fuzz;
 mod json;
 pub(crate) mod key_name;
+pub(crate) mod key_path;
 pub(crate) mod keys;
+pub(crate) mod locate;
 pub mod lookup;
 pub(crate) mod merge;
 mod outline;

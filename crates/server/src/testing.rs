@@ -38,7 +38,7 @@ pub mod fuzz {
     pub use crate::codec::lenient_json::fuzz as lenient_json;
     pub use crate::codec::properties::fuzz as properties;
     pub use crate::codec::sql::fuzz as sql_dump;
-    pub use crate::document::fuzz::fuzz as document;
+    pub use crate::document::fuzz::{fuzz as document, fuzz_long_keys as long_keys};
     pub use crate::document::readers::fuzz as pitfalls;
     pub use crate::domain::config::masking::view::fuzz as masked_view;
     pub use crate::domain::config::promotion::comparison::fuzz as promotion;

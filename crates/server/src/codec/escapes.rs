@@ -144,10 +144,22 @@ fn decodes_to(text: &str, value: &str, layers: usize) -> bool {
         .any(|decoded| decoded.contains(value) || decodes_to(&decoded, value, layers - 1))
 }
 
+/// Returns a text with its backslash escapes decoded, or `None` if it has none.
+pub(crate) fn unescape(text: &str) -> Option<String> {
+    EscapeSyntax::Backslash.decode(text)
+}
+
 /// Returns the part of a text with backslash escapes that first spells the value.
 pub(crate) fn find_unescaped(text: &str, value: &str) -> Option<Range<usize>> {
-    let decoded = EscapeSyntax::Backslash.decode(text);
-    let start = decoded.as_deref().unwrap_or(text).find(value)?;
+    find_in_unescaped(text, |it| it.find(value).map(|start| start..start + value.len()))
+}
+
+/// Returns the part of a text with backslash escapes that `find` selects in the decoded text.
+pub(crate) fn find_in_unescaped(
+    text: &str,
+    find: impl Fn(&str) -> Option<Range<usize>>,
+) -> Option<Range<usize>> {
+    let found = find(unescape(text).as_deref().unwrap_or(text))?;
     let in_source = |mut offset: usize| {
         for EscapeSequence { span, character } in EscapeSyntax::Backslash.sequences(text) {
             if span.start >= offset {
@@ -157,7 +169,7 @@ pub(crate) fn find_unescaped(text: &str, value: &str) -> Option<Range<usize>> {
         }
         offset
     };
-    Some(in_source(start)..in_source(start + value.len()))
+    Some(in_source(found.start)..in_source(found.end))
 }
 
 #[cfg(test)]

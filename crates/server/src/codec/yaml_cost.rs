@@ -63,7 +63,10 @@ struct OpenCollection {
     cost: YamlCost,
 }
 
-struct YamlMeter {
+/// Adds up the cost of a parser's events.
+pub(crate) struct YamlMeter {
+    memory: usize,
+    max_aliased: usize,
     output: YamlOutput,
     open: Vec<OpenCollection>,
     anchors: HashMap<usize, YamlCost>,
@@ -73,6 +76,30 @@ struct YamlMeter {
 }
 
 impl YamlMeter {
+    pub(crate) fn new(text: &str, output: YamlOutput, memory: usize) -> Self {
+        Self {
+            memory,
+            max_aliased: (MIN_ALIAS_VALUES + ALIAS_VALUES_PER_BYTE * text.len())
+                .min(MAX_ALIAS_VALUES),
+            output,
+            open: Vec::new(),
+            anchors: HashMap::new(),
+            values: 0,
+            alias_values: 0,
+            bytes: 0,
+        }
+    }
+
+    const fn check_limits(&self) -> Result<(), ParseLimit> {
+        if self.alias_values > self.max_aliased {
+            return Err(ParseLimit::Aliases(self.max_aliased));
+        }
+        if self.bytes > self.memory {
+            return Err(ParseLimit::Memory(self.memory));
+        }
+        Ok(())
+    }
+
     /// Counts a scalar, an alias or the start of a collection.
     fn count(&mut self, cost: YamlCost) {
         self.values += cost.values;
@@ -128,7 +155,9 @@ impl YamlMeter {
         self.count(added);
     }
 
-    fn observe(&mut self, event: &Event<'_>) -> Result<(), ParseLimit> {
+    /// # Errors
+    /// The events so far exceed a limit.
+    pub(crate) fn observe(&mut self, event: &Event<'_>) -> Result<(), ParseLimit> {
         if let Event::Scalar(scalar, _, anchor, tag) = event {
             let is_encoded = || scalar.split_whitespace().collect::<String>() == RAW_VALUE_BASE64;
             if scalar == RAW_VALUE_KEY || tag.is_some() && is_encoded() {
@@ -152,7 +181,7 @@ impl YamlMeter {
         } else if matches!(event, Event::SequenceEnd | Event::MappingEnd) {
             self.end();
         }
-        Ok(())
+        self.check_limits()
     }
 }
 
@@ -167,23 +196,15 @@ fn tag_bytes(tag: Option<&Tag>) -> usize {
 /// # Errors
 /// [`ParseLimit`].
 pub(crate) fn check(text: &str, output: YamlOutput, memory: usize) -> Result<usize, ParseLimit> {
-    let max_aliased = (MIN_ALIAS_VALUES + ALIAS_VALUES_PER_BYTE * text.len()).min(MAX_ALIAS_VALUES);
-    let (open, anchors) = (Vec::new(), HashMap::new());
-    let mut meter = YamlMeter { output, open, anchors, values: 0, alias_values: 0, bytes: 0 };
+    let mut meter = YamlMeter::new(text, output, memory);
     let parser = Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
-    let mut events = parser.map_while(Result::ok).fuse();
-    loop {
-        match events.next() {
-            Some((event, _)) => meter.observe(&event)?,
-            None if meter.open.is_empty() => return Ok(meter.values),
-            // Copies are made before a syntax error is reached, so unfinished collections count.
-            None => meter.end(),
-        }
-        if meter.alias_values > max_aliased {
-            return Err(ParseLimit::Aliases(max_aliased));
-        }
-        if meter.bytes > memory {
-            return Err(ParseLimit::Memory(memory));
-        }
+    for (event, _) in parser.map_while(Result::ok) {
+        meter.observe(&event)?;
     }
+    // Copies are made before a syntax error is reached, so unfinished collections count.
+    while !meter.open.is_empty() {
+        meter.end();
+        meter.check_limits()?;
+    }
+    Ok(meter.values)
 }

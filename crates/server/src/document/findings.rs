@@ -5,6 +5,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use serde::Serialize;
 
+use super::format::DocumentFormat;
 use super::pitfall::Pitfall;
 use crate::codec::line_column::line_and_column;
 
@@ -43,6 +44,21 @@ pub(super) fn path_hash(parts: impl Hash) -> u64 {
 }
 
 pub(crate) type PitfallCounts = BTreeMap<Pitfall, usize>;
+
+/// Returns the pitfalls that an edit has added, and on which Spring Boot fails although our parser
+/// does not. No command publishes such an edit.
+pub(super) fn added_failures<'a>(
+    format: DocumentFormat,
+    before: &'a PitfallCounts,
+    after: &'a PitfallCounts,
+) -> impl Iterator<Item = Pitfall> + 'a {
+    use Pitfall::{
+        AnchorName, DocumentStart, DuplicateKey, Escape, NeedsQuotes, Tab, Tag, TooDeep,
+    };
+    [AnchorName, DocumentStart, DuplicateKey, Escape, NeedsQuotes, Tab, Tag, TooDeep]
+        .into_iter()
+        .filter(move |it| format == DocumentFormat::Yaml && after.get(it) > before.get(it))
+}
 
 #[derive(Default)]
 pub(super) struct Findings {

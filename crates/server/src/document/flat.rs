@@ -1,6 +1,6 @@
 //! Turns a tree into a list of paths and values, so that every rule applies equally to all formats.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use super::error::UnreadableContent;
 use super::tree::{NodeIndex, SourceNode, SourceScalar, SourceTree};
@@ -42,6 +42,35 @@ struct MappingField<'a> {
     key: NodeIndex,
     name: &'a str,
     value: NodeIndex,
+}
+
+#[derive(Default)]
+struct MappingFields<'a> {
+    fields: Vec<MappingField<'a>>,
+    /// The names before the last merge key, with the position of each merged field that can still be
+    /// overridden.
+    known: HashMap<&'a str, Option<usize>>,
+    /// The number of fields that `known` has seen.
+    indexed: usize,
+}
+
+impl<'a> MappingFields<'a> {
+    fn add(&mut self, field: MappingField<'a>) {
+        let merged = self.known.get_mut(field.name).and_then(Option::take);
+        match merged.and_then(|at| self.fields.get_mut(at)) {
+            Some(merged) => *merged = field,
+            None => self.fields.push(field),
+        }
+    }
+
+    fn merge(&mut self, mut fields: Vec<MappingField<'a>>) {
+        self.known.extend(self.fields.iter().skip(self.indexed).map(|it| (it.name, None)));
+        fields.retain(|it| !self.known.contains_key(it.name));
+        self.known
+            .extend(fields.iter().zip(self.fields.len()..).map(|(it, at)| (it.name, Some(at))));
+        self.fields.extend(fields);
+        self.indexed = self.fields.len();
+    }
 }
 
 /// The values of a tree in source order, with aliases and merge keys expanded.
@@ -110,8 +139,7 @@ impl<'a> FlatContent<'a> {
             }
             SourceNode::Mapping(_) => {
                 self.count(path.len())?;
-                let mut fields = Vec::new();
-                self.collect_fields(node, depth, &mut HashSet::new(), &mut fields)?;
+                let fields = self.fields(node, depth)?;
                 if fields.is_empty() {
                     return self.push(path, key, node, &EMPTY_MAPPING);
                 }
@@ -120,26 +148,30 @@ impl<'a> FlatContent<'a> {
                     let index = self.keys.len();
                     let offset = path.len() + dot.len();
                     self.keys.push(FlatKey { parent: key, offset, node, name, value });
-                    self.add(&format!("{path}{dot}{name}"), Some(index), value, depth + 1)
+                    self.add(&[path, dot, name].concat(), Some(index), value, depth + 1)
                 })
             }
         }
     }
 
-    /// Appends a mapping's own fields and then its merged ones, except those that `seen` overrides.
-    fn collect_fields(
+    /// Returns the fields of a mapping, or of the list after a merge key. As in SnakeYAML, merged
+    /// fields take the position of `<<`, and an own field takes that of the merged one that it
+    /// overrides. The order decides between `a.b` and `b` inside `a`.
+    fn fields(
         &self,
         node: NodeIndex,
         depth: usize,
-        seen: &mut HashSet<&'a str>,
-        fields: &mut Vec<MappingField<'a>>,
-    ) -> Result<(), UnreadableContent> {
-        let (start, mut merged) = (fields.len(), Vec::new());
+    ) -> Result<Vec<MappingField<'a>>, UnreadableContent> {
+        let mut all = MappingFields::default();
         match self.node(node, depth)? {
             SourceNode::Scalar(_) | SourceNode::Alias(_) => {
                 return Err(UnreadableContent::Malformed);
             }
-            SourceNode::List(items) => merged.clone_from(items),
+            SourceNode::List(items) => {
+                for item in items {
+                    all.merge(self.fields(*item, depth + 1)?);
+                }
+            }
             SourceNode::Mapping(members) => {
                 for pair in members.as_chunks().0 {
                     let [key, value] = pair.map(|it| self.tree.resolve(it));
@@ -147,15 +179,14 @@ impl<'a> FlatContent<'a> {
                         return Err(UnreadableContent::Malformed);
                     };
                     if name.is_merge_key() {
-                        merged.push(value);
-                    } else if !seen.contains(&*name.value) {
-                        fields.push(MappingField { key, name: &name.value, value });
+                        all.merge(self.fields(value, depth + 1)?);
+                    } else {
+                        all.add(MappingField { key, name: &name.value, value });
                     }
                 }
             }
         }
-        seen.extend(fields.iter().skip(start).map(|field| field.name));
-        merged.into_iter().try_for_each(|it| self.collect_fields(it, depth + 1, seen, fields))
+        Ok(all.fields)
     }
 
     fn push(
@@ -179,6 +210,9 @@ impl<'a> FlatContent<'a> {
 
 /// Returns the size of text with its control characters escaped.
 fn escaped_len(text: &str) -> usize {
+    if text.bytes().all(|it| (b' '..=b'~').contains(&it)) {
+        return text.len();
+    }
     let len = |it: char| if it.is_control() { it.escape_default().len() } else { it.len_utf8() };
     text.chars().map(len).sum()
 }

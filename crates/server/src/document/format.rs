@@ -67,7 +67,7 @@ impl DocumentFormat {
     }
 
     /// Returns whether keys follow Spring's rules, by which `a.b` is the same as `b` inside `a`.
-    pub(super) const fn has_spring_keys(self) -> bool {
+    pub(crate) const fn has_spring_keys(self) -> bool {
         matches!(self, Self::Yaml | Self::Properties)
     }
 
@@ -82,20 +82,6 @@ impl DocumentFormat {
             Self::Json | Self::Toml | Self::Xml => name.to_owned(),
         };
         if parent.is_empty() { name } else { format!("{parent}.{name}") }
-    }
-
-    /// Returns a path in a form that is equal for all spellings that Spring accepts.
-    pub(crate) fn relaxed(self, path: &str) -> String {
-        if !self.has_spring_keys() {
-            return path.to_owned();
-        }
-        let path = path.trim_start_matches('[').replace(".[", ".").replace('[', ".");
-        path.replace(['-', '_', ']'], "").to_ascii_lowercase()
-    }
-
-    /// Like [`Self::relaxed`], but an item has the name of its list.
-    pub(crate) fn bound_name(self, path: &str) -> String {
-        self.relaxed(list_name(path).unwrap_or(path))
     }
 
     /// Returns a name with the quotes or escape sequences that it needs.
@@ -113,10 +99,15 @@ impl DocumentFormat {
     }
 }
 
+/// Returns whether YAML 1.1 forbids a character that JSON allows, or treats it as a line break.
+pub(super) const fn is_unprintable(character: char) -> bool {
+    matches!(character, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}')
+}
+
 /// Quotes a string as in JSON, with the further escape sequences that YAML 1.1 and TOML need.
 pub(super) fn quote(text: &str) -> String {
     let escape = |it: char| match it {
-        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' => format!("\\u{:04x}", u32::from(it)),
+        _ if is_unprintable(it) => format!("\\u{:04x}", u32::from(it)),
         _ => it.to_string(),
     };
     Value::from(text).to_string().chars().map(escape).collect()
@@ -131,20 +122,6 @@ pub(super) fn escape_property(text: &str, special: &str) -> String {
         _ => it.to_string(),
     };
     text.chars().map(escape).collect()
-}
-
-/// Returns `maxSize` for `max-size` and `max_size`. Paths with brackets or slashes are literal.
-pub(super) fn camel_case(path: &str) -> String {
-    if path.contains(['[', '/']) {
-        return path.to_owned();
-    }
-    let (mut name, mut rest) = (String::new(), path.chars().peekable());
-    while let Some(next) = rest.next() {
-        let ends_word = matches!(next, '-' | '_') && name.ends_with(char::is_alphanumeric);
-        let initial = rest.next_if(|it| ends_word && it.is_ascii_lowercase());
-        name.push(initial.map_or(next, |it| it.to_ascii_uppercase()));
-    }
-    name
 }
 
 /// Returns the part before the first index. Spring also reads `hosts[]=a,b` as a list.

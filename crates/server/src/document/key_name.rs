@@ -1,164 +1,247 @@
-//! A key's name as a user types it, which matches every nesting and spelling of that key.
+//! Parses a key's name as a user types it, and matches it against the paths in a config.
 
-use std::ops::Range;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use super::error::UnreadableContent;
-use super::flat::FlatContent;
 use super::format::DocumentFormat;
-use super::readers;
-use super::text::{BOM, LINE_BREAKS, slice};
+use super::key_path::{self, camel_case_name, is_number, letters, offset_in, segments, words};
+use super::profiles::{self, ProfileKey};
 
-#[derive(Debug, Clone)]
-pub(crate) struct KeyName {
-    /// The names between dots and brackets, in lowercase and without separators. Not empty.
-    segments: Vec<String>,
-    /// The other reading of a name with `@`: a path and a profile.
-    in_profile: Option<(Box<Self>, String)>,
+/// The spellings that a name matches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MatchMode {
+    /// For commands that read or write one key. Only YAML and properties have a second spelling:
+    /// `maxSize` for `max-size`.
+    Exact(DocumentFormat),
+    /// For searches and the history. Ignores nesting, case, `-` and `_`, and accepts an ending.
+    Loose,
 }
 
-/// Iterates over the names and list indexes in a path.
-fn segments(path: &str) -> impl Iterator<Item = &str> + Clone {
-    path.split(['.', '[', ']', '"']).filter(|it| !it.is_empty())
-}
-
-fn letters(segment: &str) -> impl Iterator<Item = char> {
-    segment.chars().filter(|it| !matches!(it, '-' | '_')).map(|it| it.to_ascii_lowercase())
-}
-
-fn is_index(segment: &str) -> bool {
-    segment.bytes().all(|it| it.is_ascii_digit())
-}
-
-/// Returns a path in a form that is equal for all spellings, and for all items of a list.
-pub(crate) fn without_indexes(path: &str) -> String {
-    let names = segments(path).filter(|it| !is_index(it));
-    names.map(|it| letters(it).collect()).collect::<Vec<String>>().join(".")
-}
-
-impl KeyName {
-    /// Parses `PATH` or `PATH@PROFILE`. Returns `None` if the text has no name.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let in_profile = text.trim().rsplit_once('@').and_then(|(path, profile)| {
-            Some((Box::new(Self::from_path(path)?), profile.to_owned()))
-        });
-        Some(Self { in_profile, ..Self::from_path(text.trim())? })
+impl MatchMode {
+    fn segments(self, path: &str) -> impl Iterator<Item = &str> {
+        let (exact, loose) = match self {
+            Self::Exact(format) => (Some(segments(format, path)), None),
+            Self::Loose => (None, Some(words(path))),
+        };
+        exact.into_iter().flatten().chain(loose.into_iter().flatten())
     }
 
-    fn from_path(path: &str) -> Option<Self> {
-        let segments: Vec<_> = segments(path).map(|it| letters(it).collect()).collect();
-        (!segments.is_empty()).then_some(Self { segments, in_profile: None })
-    }
-
-    /// Returns the last segment that is not an index, which every text with this key contains.
-    pub(crate) fn last_word(&self) -> Option<&str> {
-        self.segments.iter().map(String::as_str).rfind(|it| !is_index(it))
-    }
-
-    /// Returns the segment at which this name ends, if the segments start with it. A name without
-    /// an index matches every item of a list.
-    fn end_in<'a>(&self, mut rest: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-        let mut own = self.segments.iter();
-        own.try_fold("", |_, own| {
-            rest.find(|it| is_index(own) || !is_index(it)).filter(|it| letters(it).eq(own.chars()))
-        })
-    }
-
-    /// Returns whether this names the path, or a mapping or list that contains it.
-    pub(crate) fn covers(&self, path: &str, profile: &str) -> bool {
-        self.readings(profile).any(|it| it.end_in(segments(path)).is_some())
-    }
-
-    /// Returns whether this names a part of the value at the path.
-    pub(crate) fn is_inside(&self, path: &str, profile: &str) -> bool {
-        let Some(outer) = Self::from_path(path) else { return false };
-        self.readings(profile).any(|it| it.segments.starts_with(&outer.segments))
-    }
-
-    fn readings(&self, profile: &str) -> impl Iterator<Item = &Self> {
-        let has = |wanted: &str| profile.split(',').any(|it| it == wanted.trim());
-        let limited = self.in_profile.as_ref().filter(|(_, all)| all.split(',').all(has));
-        std::iter::once(self).chain(limited.map(|(name, _)| &**name))
-    }
-
-    /// Returns the first run of a path's segments that spells this name.
-    pub(crate) fn find_in(&self, path: &str) -> Option<Range<usize>> {
-        let offset = |segment: &str| segment.as_ptr().addr() - path.as_ptr().addr();
-        let mut rest = segments(path);
-        loop {
-            let run = rest.clone();
-            let first = rest.next()?;
-            if letters(first).eq(self.segments.first()?.chars())
-                && let Some(last) = self.end_in(run)
-            {
-                return Some(offset(first)..offset(last) + last.len());
-            }
+    fn spelling(self, segment: &str) -> Cow<'_, str> {
+        match self {
+            Self::Exact(format) if format.has_spring_keys() => camel_case_name(segment),
+            Self::Exact(_) => segment.into(),
+            Self::Loose => letters(segment),
         }
     }
 
-    /// Returns where content defines this key or one that ends with it, in the order of the text.
-    /// Each range is the innermost name. Definitions that a later one overrides are included.
-    pub(crate) fn locate(
+    fn is_index(self, segment: &str) -> bool {
+        if self == Self::Loose { is_number(segment) } else { key_path::is_index(segment) }
+    }
+}
+
+/// `PATH` or `PATH@PROFILE`.
+#[derive(Debug, Clone)]
+pub(crate) struct KeyName {
+    text: String,
+}
+
+impl KeyName {
+    pub(crate) fn new(text: &str) -> Self {
+        Self { text: text.to_owned() }
+    }
+
+    /// Like [`Self::new`], but trims the text, and returns `None` if it has no name.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        words(text.trim()).next().map(|_| Self::new(text.trim()))
+    }
+
+    /// Splits the name at its last `@` outside brackets and quotes.
+    pub(crate) fn key(&self) -> ProfileKey {
+        let parts = self.text.rsplit_once('@');
+        let parts = parts.filter(|(path, rest)| !path.is_empty() && !rest.contains([']', '"']));
+        let (path, profile) = parts.unwrap_or((&self.text, ""));
+        ProfileKey { profile: profiles::join(profile.split(',')), path: path.to_owned() }
+    }
+
+    /// Returns the matcher for a config. If one of its `paths` has the `@`, it starts no profile.
+    pub(crate) fn matcher<'a>(
         &self,
-        format: DocumentFormat,
-        content: &[u8],
-    ) -> Result<Vec<Range<usize>>, UnreadableContent> {
-        let tree = readers::tree(Some(format), content)?;
-        let flat = FlatContent::new(&tree)?;
-        let text = str::from_utf8(content).unwrap_or_default().trim_start_matches(BOM);
-        let found = flat.values.iter().filter_map(|value| {
-            let end = self.find_in(&value.path)?.end;
-            let last = flat.keys.get(value.key?);
-            let mut keys = std::iter::successors(last, |it| flat.keys.get(it.parent?));
-            let span = &tree.nodes.get(keys.find(|it| it.offset < end)?.node)?.1.span;
-            let name = slice(text, span.clone()).split(LINE_BREAKS).next()?;
-            let start = content.len() - text.len() + span.start;
-            Some(start..start + name.trim_end_matches([':', '=', ' ', '\t']).len())
-        });
-        let mut found: Vec<_> = found.collect();
-        found.sort_by_key(|it| it.start);
-        found.dedup();
-        Ok(found)
+        mode: MatchMode,
+        mut paths: impl Iterator<Item = &'a str>,
+    ) -> KeyMatcher {
+        let whole = ProfileKey { profile: String::new(), path: self.text.clone() };
+        let whole = KeyMatcher::new(mode, whole);
+        let key = self.key();
+        let is_path = key == whole.key
+            || matches!(mode, MatchMode::Exact(format) if !format.has_spring_keys())
+            || paths.any(|it| whole.end_in(it).is_some());
+        if is_path { whole } else { KeyMatcher::new(mode, key) }
+    }
+
+    /// Returns the [`letters`] of the words that every definition of this key contains.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let mut all = KeyMatcher::new(MatchMode::Loose, self.key()).segments;
+        all.retain(|it| !is_number(it));
+        all
+    }
+}
+
+/// What a name is to a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KeyRelation {
+    Same,
+    /// The name is that of a mapping or list that contains the path.
+    Parent,
+    /// Like the above, but the name leaves out a list index.
+    EveryItem,
+    /// The name continues the path, so it names a part of its value.
+    Child,
+    /// The name is the end of the path or of a parent. Only in [`MatchMode::Loose`].
+    Ending,
+}
+
+/// Matches one name in time that is linear in the path.
+pub(crate) struct KeyMatcher {
+    pub(crate) key: ProfileKey,
+    mode: MatchMode,
+    segments: Vec<String>,
+    /// For each spelling, bit `n` is set if segment `n` has it. No search text or readable path has
+    /// more segments than there are bits.
+    positions: BTreeMap<String, u128>,
+    /// Bit `n` is set if the name may leave out list indexes after segment `n`.
+    gaps: u128,
+}
+
+impl KeyMatcher {
+    pub(super) fn new(mode: MatchMode, key: ProfileKey) -> Self {
+        // The paths that are matched loosely have no escape sequences.
+        let path = match mode {
+            MatchMode::Exact(_) => key.path.clone(),
+            MatchMode::Loose => key_path::unquoted(&key.path),
+        };
+        let mut matcher =
+            Self { key, mode, segments: Vec::new(), positions: BTreeMap::new(), gaps: 0 };
+        let mut bit = 1_u128;
+        for segment in mode.segments(&path) {
+            let spelling = mode.spelling(segment).into_owned();
+            *matcher.positions.entry(spelling.clone()).or_default() |= bit;
+            matcher.gaps |= if mode.is_index(segment) { 0 } else { bit >> 1 };
+            matcher.segments.push(spelling);
+            bit <<= 1;
+        }
+        matcher
+    }
+
+    pub(crate) fn relation(&self, path: &str) -> Option<KeyRelation> {
+        let from_start = self.match_start(path).map(|(relation, _)| relation);
+        from_start.or_else(|| self.end_in(path).map(|_| KeyRelation::Ending))
+    }
+
+    /// Returns whether a write to this name includes a definition. It includes every profile, or the
+    /// documents with exactly the named condition, so that it changes no other profile.
+    pub(crate) fn covers(&self, key: &ProfileKey) -> bool {
+        (self.key.profile.is_empty() || profiles::is_same(&self.key.profile, &key.profile))
+            && self.end_in(&key.path).is_some()
+    }
+
+    /// Returns the offset at which the name first ends in a path.
+    pub(crate) fn end_in(&self, path: &str) -> Option<usize> {
+        if self.mode != MatchMode::Loose {
+            return self.match_start(path).filter(|it| it.0 != KeyRelation::Child).map(|it| it.1);
+        }
+        let last = 1_u128.checked_shl(self.segments.len().checked_sub(1)?.try_into().ok()?)?;
+        // Bit `n` is set if the segments so far end with the name's segments up to `n`.
+        let mut matched = 0_u128;
+        let found = words(path).find(|word| {
+            let positions = self.positions.get(&*letters(word)).copied().unwrap_or_default();
+            let waiting = if is_number(word) { matched & self.gaps } else { 0 };
+            matched = (((matched << 1) | 1) & positions) | waiting;
+            matched & last != 0
+        })?;
+        Some(offset_in(path, found) + found.len())
+    }
+
+    /// Returns the offset at which a loose match starts, given the path up to its end.
+    pub(crate) fn start_in(&self, path: &str) -> usize {
+        let names = self.segments.iter().filter(|it| !is_number(it)).count();
+        let first = words(path).rev().filter(|it| !is_number(it)).take(names).last();
+        first.map_or(0, |it| offset_in(path, it))
+    }
+
+    /// Matches the start of a path, and returns the offset up to which it has matched.
+    fn match_start(&self, path: &str) -> Option<(KeyRelation, usize)> {
+        self.segments.first()?;
+        let mut rest = self.mode.segments(path);
+        let mut skips_index = false;
+        let mut end = 0;
+        for own in &self.segments {
+            let segment = rest.find(|it| {
+                let is_skipped = self.mode.is_index(it) && !self.mode.is_index(own);
+                skips_index |= is_skipped;
+                !is_skipped
+            });
+            let Some(segment) = segment else { return Some((KeyRelation::Child, end)) };
+            if self.mode.spelling(segment) != **own {
+                return None;
+            }
+            end = offset_in(path, segment) + segment.len();
+        }
+        let relation = match rest.next() {
+            _ if skips_index => KeyRelation::EveryItem,
+            Some(_) => KeyRelation::Parent,
+            None => KeyRelation::Same,
+        };
+        Some((relation, end))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::DocumentFormat::{Json, Properties, Toml, Yaml};
+    use super::DocumentFormat::{Json, Yaml};
+    use super::KeyRelation::{Child, Ending, EveryItem, Parent, Same};
+    use super::MatchMode::{Exact, Loose};
     use super::*;
 
     #[test]
-    fn definitions_are_located_in_every_nesting_and_spelling() {
-        let name = KeyName::parse("db.pool.max-size").unwrap();
-        for (format, text, expected) in [
-            (Yaml, "\u{feff}db:\r\n    pool:\r\n        maxSize: 5\r\n", &["maxSize"][..]),
-            (
-                Yaml,
-                "db: {pool.max_size: [1, 2]}\n---\ndb.pool: {MaxSize: 2}",
-                &["pool.max_size", "MaxSize"],
-            ),
-            (Properties, "# é\napp.db.pool.maxSize = 5", &["app.db.pool.maxSize"]),
-            (Json, r#"[{"db": {"pool": {"maxSize" : 5}}}]"#, &["\"maxSize\""]),
-            (Toml, "[db.pool]\nmax_size = 5", &["max_size"]),
-            (Yaml, "mydb.pool.max-size: 1\ndb.max-size: 1\ndb.pool.max-sizes: 1", &[]),
+    fn relation_depends_on_mode_and_format() {
+        for (name, path, expected) in [
+            ("db.max-size", "db.maxSize", [Some(Same), None, Some(Same)]),
+            ("db.a1", "db.a-1", [None, None, Some(Same)]),
+            ("db.url", "db.URL", [None, None, Some(Same)]),
+            ("m[t1]", "m.[t1]", [Some(Same); 3]),
+            ("m[t-a]", "m.[tA]", [None, None, Some(Same)]),
+            ("my-m[/a.b].x-y", "myM.[/a.b].xY", [Some(Same), None, Some(Same)]),
+            ("m[a", "m[a.b]", [None, None, Some(Parent)]),
+            (r#"a."b.c""#, "a.b.c", [None, None, Some(Same)]),
+            (r#""a\"b""#, "a\"b", [None, None, Some(Same)]),
+            ("db", "db.hosts[0]", [Some(Parent); 3]),
+            ("db.hosts[0]", "db.hosts", [Some(Child); 3]),
+            ("routes.uri", "routes[1].uri", [Some(EveryItem); 3]),
+            ("ports.name", "ports.80.name", [None, None, Some(EveryItem)]),
+            ("routes[0].uri", "routes[1].uri", [None; 3]),
+            ("a[1]", "x.a[0][1]", [None; 3]),
+            ("a.a.b", "a.a.a[0].b.c", [None, None, Some(Ending)]),
+            ("db", "dbs", [None; 3]),
         ] {
-            let found = name.locate(format, text.as_bytes()).unwrap();
-            assert_eq!(Vec::from_iter(found.into_iter().map(|it| slice(text, it))), expected);
+            let relation = |mode| KeyName::new(name).matcher(mode, [].into_iter()).relation(path);
+            assert_eq!([Exact(Yaml), Exact(Json), Loose].map(relation), expected, "{name}");
         }
     }
 
     #[test]
-    fn name_covers_its_children_in_the_named_profile() {
+    fn write_covers_only_documents_with_named_condition() {
         for (name, path, profile, expected) in [
-            ("db", "db.hosts[0]", "prod", true),
-            ("db.userName@prod", "db.user-name", "eu,prod", true),
-            ("users.a@b", "users.a@b", "", true),
+            ("db", "db.url", "prod", true),
+            ("db.url@prod, eu", "db.url", "eu,prod", true),
+            ("db.url@eu|us", "db.url", "eu | us", true),
+            ("db.url@prod", "db.url", "eu,prod", false),
             ("db.url@prod", "db.url", "", false),
-            ("routes.uri", "routes[1].uri", "", true),
-            ("routes[0].uri", "routes[1].uri", "", false),
-            ("url", "db.url", "", false),
-            ("db", "dbs", "", false),
+            ("users.a@b", "users.a@b", "", true),
+            ("users[a@b]@prod", "users[a@b]", "prod", true),
         ] {
-            assert_eq!(KeyName::parse(name).unwrap().covers(path, profile), expected, "{name}");
+            let matcher = KeyName::new(name).matcher(Exact(Yaml), [path].into_iter());
+            let key = ProfileKey { profile: profile.to_owned(), path: path.to_owned() };
+            assert_eq!(matcher.covers(&key), expected, "{name}");
         }
     }
 }

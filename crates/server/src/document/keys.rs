@@ -6,9 +6,10 @@ use std::ops::Range;
 use super::error::UnreadableContent;
 use super::findings::{PitfallCounts, path_hash};
 use super::flat::{FlatContent, FlatKey, FlatValue};
-use super::format::{DocumentFormat, camel_case, prefixes, quote};
+use super::format::{DocumentFormat, prefixes, quote};
+use super::key_path::camel_case;
 use super::outline::OutlineEntry;
-use super::profiles::{ProfileKey, is_activation};
+use super::profiles::{self, ProfileKey, is_activation};
 use super::readers;
 use super::text::{BOM, blank, slice};
 use super::tree::{NodeIndex, SourceNode, SourceScalar, SourceTree, needs_quotes};
@@ -42,7 +43,7 @@ pub(crate) struct ValuePart {
 
 impl ValuePart {
     /// Returns the position in a list, such as `[0].port`, or "".
-    pub(super) fn item(&self) -> &str {
+    pub(crate) fn item(&self) -> &str {
         slice(&self.path, self.key_bytes..)
     }
 }
@@ -124,7 +125,12 @@ impl KeyedText {
         text: &str,
     ) -> Result<Self, UnreadableContent> {
         let tree = readers::tree(Some(format), text.as_bytes())?;
-        let keyed = Self::group(&FlatContent::new(&tree)?, text)?;
+        Self::with_list(&FlatContent::new(&tree)?, text)
+    }
+
+    /// Like [`Self::new`], but also accepts content that is one list.
+    pub(crate) fn with_list(flat: &FlatContent<'_>, text: &str) -> Result<Self, UnreadableContent> {
+        let keyed = Self::group(flat, text)?;
         if keyed.documents.len() == 1 { Ok(keyed) } else { keyed.without_list() }
     }
 
@@ -133,7 +139,7 @@ impl KeyedText {
         Self::group(flat, text)?.without_list()
     }
 
-    pub(super) fn is_list(&self) -> bool {
+    pub(crate) fn is_list(&self) -> bool {
         !self.documents.iter().all(OutlineEntry::is_mapping)
     }
 
@@ -148,7 +154,7 @@ impl KeyedText {
         let documents = readers::outline(flat.tree, &blank(text, comments.iter().cloned()))
             .ok_or(UnreadableContent::Malformed)?;
         let definitions = group_values(format, flat);
-        let profiles = profiles(&definitions, documents.len())?;
+        let profiles = conditions(&definitions, documents.len())?;
         let values = applicable(definitions, &profiles);
         Ok(Self {
             format,
@@ -185,6 +191,21 @@ impl KeyedText {
         let values = std::mem::take(&mut self.values).into_iter();
         self.values =
             values.map(|(key, it)| (ProfileKey { profile: String::new(), ..key }, it)).collect();
+    }
+
+    /// Returns the documents that apply if these comma-separated profiles are active. A document's
+    /// own condition selects it too, and a single document needs no profile.
+    pub(crate) fn active_documents(&self, active: &str) -> BTreeSet<usize> {
+        let conditions =
+            self.values.iter().filter(|(key, it)| key.is_activation() && !it.is_empty());
+        let inactive: BTreeSet<_> = conditions
+            .filter(|_| !active.is_empty() || self.profiles.len() > 1)
+            .filter(|(key, _)| !key.profile.is_empty() && !profiles::is_same(&key.profile, active))
+            .filter(|(_, value)| !value.parts.iter().any(|it| profiles::matches(&it.value, active)))
+            .map(|(key, _)| &key.profile)
+            .collect();
+        let documents = self.profiles.iter().enumerate();
+        documents.filter(|(_, it)| !inactive.contains(it)).map(|(at, _)| at).collect()
     }
 
     /// Renames keys and parent keys such as `maxSize` to the target's `max-size`, unless a side has
@@ -250,10 +271,10 @@ fn check_size(flat: &FlatContent<'_>) -> Result<(), UnreadableContent> {
 /// Returns the profile of each document.
 pub(super) fn document_profiles(flat: &FlatContent<'_>) -> Result<Vec<String>, UnreadableContent> {
     check_size(flat)?;
-    profiles(&group_values(flat.tree.format, flat), flat.tree.documents.len())
+    conditions(&group_values(flat.tree.format, flat), flat.tree.documents.len())
 }
 
-fn profiles(
+fn conditions(
     definitions: &[KeyedValue],
     documents: usize,
 ) -> Result<Vec<String>, UnreadableContent> {
@@ -263,14 +284,14 @@ fn profiles(
     for value in definitions.iter().filter(|it| is_activation(&it.written_path)) {
         if let Some(names) = names.get_mut(value.document) {
             let scalars = value.parts.iter().filter(|it| !matches!(&*it.text, "[]" | "{}" | "~"));
-            let all = scalars.flat_map(|it| it.value.split(',')).map(str::trim);
-            names.extend(all.filter(|it| !it.is_empty()));
+            names.extend(scalars.flat_map(|it| it.value.split(',')));
         }
     }
-    let join = |mut names: Vec<&str>| {
-        names.sort_unstable();
-        let profile = Some(names.join(",")).filter(|it| it.len() <= MAX_PROFILE_BYTES);
-        profile.ok_or(UnreadableContent::TooLarge)
+    let join = |names: Vec<&str>| {
+        // `profiles::matches` recurses once for each repetition too.
+        let bytes: usize = names.iter().map(|it| it.trim().len() + 1).sum();
+        let is_short = bytes <= MAX_PROFILE_BYTES + 1;
+        is_short.then(|| profiles::join(names.into_iter())).ok_or(UnreadableContent::TooLarge)
     };
     names.into_iter().map(join).collect()
 }
@@ -297,18 +318,9 @@ fn applicable(
 /// Returns the last definition of each key in each document, in the order of the documents.
 fn group_values(format: DocumentFormat, flat: &FlatContent<'_>) -> Vec<KeyedValue> {
     let tree = flat.tree;
-    let is_plain_mapping = |node: NodeIndex| {
-        matches!(tree.node(node), Some(SourceNode::Mapping(_))) && !tree.tags.contains_key(&node)
-    };
     let (mut values, mut definitions) = (BTreeMap::new(), HashSet::new());
     for (index, value) in flat.values.iter().enumerate() {
-        let mut names = names_of(flat, value);
-        // In a document that is a list, a position comes before the first name.
-        if names.first().is_some_and(|it| it.offset > 0) {
-            names.clear();
-        }
-        let leaf = names.iter().position(|it| !is_plain_mapping(it.value));
-        names.truncate(leaf.map_or(usize::MAX, |at| at + 1));
+        let names = names_of(flat, value);
         if names.is_empty() && value.path.is_empty() {
             continue;
         }
@@ -334,11 +346,35 @@ fn group_values(format: DocumentFormat, flat: &FlatContent<'_>) -> Vec<KeyedValu
     values.into_values().collect()
 }
 
-/// Returns the mapping keys in a value's path, outermost first.
+/// Returns the first `end` bytes of a value's path, with the quotes that `get --key` needs.
+pub(crate) fn exact_path(flat: &FlatContent<'_>, value: &FlatValue<'_>, end: usize) -> String {
+    let format = flat.tree.format;
+    let mut path = String::new();
+    let mut rest = 0;
+    for key in names_of(flat, value).into_iter().filter(|_| !format.has_spring_keys()) {
+        if key.offset + key.name.len() <= end {
+            path = format.child_path(&path, key.name);
+            rest = key.offset + key.name.len();
+        }
+    }
+    path + slice(&value.path, rest..end)
+}
+
+/// Returns the mapping keys in a value's path up to its first list, outermost first.
 fn names_of<'a>(flat: &'a FlatContent<'_>, value: &FlatValue<'_>) -> Vec<&'a FlatKey<'a>> {
     let last = value.key.and_then(|it| flat.keys.get(it));
     let mut names: Vec<_> = std::iter::successors(last, |it| flat.keys.get(it.parent?)).collect();
     names.reverse();
+    // In a document that is a list, a position comes before the first name.
+    if names.first().is_some_and(|it| it.offset > 0) {
+        names.clear();
+    }
+    let is_plain_mapping = |node: NodeIndex| {
+        matches!(flat.tree.node(node), Some(SourceNode::Mapping(_)))
+            && !flat.tree.tags.contains_key(&node)
+    };
+    let leaf = names.iter().position(|it| !is_plain_mapping(it.value));
+    names.truncate(leaf.map_or(usize::MAX, |at| at + 1));
     names
 }
 
@@ -373,6 +409,10 @@ fn inline_yaml(tree: &SourceTree<'_>, node: NodeIndex) -> String {
         nodes.iter().map(|it| inline_yaml(tree, *it)).collect::<Vec<_>>().join(separator)
     };
     match tree.node(node) {
+        // Spring Boot does not know every escape sequence.
+        Some(SourceNode::Scalar(it)) if it.written != it.value && it.written.starts_with('"') => {
+            quote(&it.value)
+        }
         Some(SourceNode::Scalar(it)) if it.written != it.value || needs_quotes(&it.value) => {
             it.written.to_string()
         }

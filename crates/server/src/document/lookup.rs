@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::error::UnreadableContent;
-use super::format::{DocumentFormat, camel_case, escape_property, list_name, prefixes, quote};
+use super::findings::added_failures;
+use super::format::{DocumentFormat, escape_property, prefixes, quote};
+use super::key_name::{KeyMatcher, KeyName, KeyRelation, MatchMode};
+use super::key_path::{self, is_index, literal_names, segments, without_separators};
 use super::keys::{KeyLevel, KeyedText, KeyedValue, MAX_PATH_PARTS, ValuePart};
 use super::merge::{MergeFailure, merge};
 use super::profiles::{self, ProfileKey};
@@ -33,6 +36,10 @@ pub enum LookupError {
     Overridden(String),
     #[error("no document has the profile {0:?}")]
     Profile(String),
+    #[error(
+        "the profile has no document of its own; set {0:?} to change the one that names it, or use `quorate config edit`"
+    )]
+    SharedDocument(String),
     #[error("the key holds a list or a mapping; name one value in it, such as {0:?}")]
     Collection(String),
     #[error("the path has an empty name, or more than {MAX_PATH_PARTS} names")]
@@ -43,12 +50,31 @@ pub enum LookupError {
     SideEffect(String),
 }
 
+/// The result of [`set`].
+#[derive(Debug, PartialEq, Eq)]
+pub struct KeyEdit {
+    pub text: String,
+    /// The name of the key as the text spells it.
+    pub key: String,
+    /// Whether that is another spelling than the given one.
+    pub is_respelled: bool,
+    /// An existing key from which an added one differs only in case or separators.
+    pub lookalike: Option<String>,
+}
+
 /// A scalar, and the key whose value has it.
+#[derive(Clone)]
 struct NamedScalar<'a> {
     path: String,
     key: &'a ProfileKey,
     value: &'a KeyedValue,
     part: &'a ValuePart,
+}
+
+impl NamedScalar<'_> {
+    fn name(&self) -> ProfileKey {
+        self.key.with_path(&self.path)
+    }
 }
 
 fn scalars(text: &KeyedText) -> impl Iterator<Item = NamedScalar<'_>> {
@@ -63,26 +89,25 @@ fn parse(
     format: DocumentFormat,
     text: &str,
     name: &str,
-) -> Result<(KeyedText, ProfileKey), LookupError> {
+) -> Result<(KeyedText, KeyMatcher), LookupError> {
     let mut keyed = KeyedText::parse_with_list(format, text).map_err(|error| {
         let line = (error == UnreadableContent::Malformed)
             .then(|| readers::error_line(format, text.as_bytes()));
         line.flatten().map_or(error.into(), LookupError::Syntax)
     })?;
-    let is_path = !format.has_spring_keys()
-        || scalars(&keyed).any(|it| prefixes(&it.path).any(|path| path == name));
-    let (path, profile) = name.rsplit_once('@').filter(|_| !is_path).unwrap_or((name, ""));
+    let paths: Vec<_> = scalars(&keyed).map(|it| it.path).collect();
+    let matcher =
+        KeyName::new(name).matcher(MatchMode::Exact(format), paths.iter().map(|it| &**it));
+    let ProfileKey { profile, path } = &matcher.key;
     if profile.is_empty() && keyed.profiles.len() == 1 {
         keyed.ignore_profiles();
     }
-    let is_quoted = |it: &NamedScalar<'_>| it.path.replace('"', "") == path;
-    if let Some(quoted) = scalars(&keyed).find(is_quoted)
-        && scalars(&keyed).all(|it| it.path != path)
+    if let Some(quoted) = paths.iter().find(|it| it.replace('"', "") == *path)
+        && !paths.contains(path)
     {
-        return Err(LookupError::Similar(quoted.path));
+        return Err(LookupError::Similar(quoted.clone()));
     }
-    let profiles: BTreeSet<_> = profile.split(',').map(str::trim).collect();
-    Ok((keyed, ProfileKey { profile: Vec::from_iter(profiles).join(","), path: path.to_owned() }))
+    Ok((keyed, matcher))
 }
 
 /// Returns the value that Spring reads if the name's comma-separated profiles are active, without
@@ -91,39 +116,57 @@ fn parse(
 /// # Errors
 /// The content has no keys, or not this one.
 pub fn get(format: DocumentFormat, text: &str, name: &str) -> Result<Value, LookupError> {
-    let (keyed, key) = parse(format, text, name)?;
-    read(&keyed, &key)
+    let (keyed, name) = parse(format, text, name)?;
+    read(&keyed, &name)
 }
 
 /// Returns the scalars of the documents that apply if these comma-separated profiles are active.
 fn active_scalars<'a>(keyed: &'a KeyedText, profile: &str) -> Vec<NamedScalar<'a>> {
-    let conditions = keyed.values.iter().filter(|(key, it)| key.is_activation() && !it.is_empty());
-    let inactive: BTreeSet<_> = conditions
-        .filter(|(key, _)| !key.profile.is_empty() && key.profile != profile)
-        .filter(|(_, value)| !value.parts.iter().any(|it| profiles::matches(&it.value, profile)))
-        .map(|(key, _)| &key.profile)
-        .collect();
-    scalars(keyed).filter(|it| !inactive.contains(&it.key.profile)).collect()
+    let active = keyed.active_documents(profile);
+    scalars(keyed).filter(|it| active.contains(&it.value.document)).collect()
 }
 
-fn read(keyed: &KeyedText, key: &ProfileKey) -> Result<Value, LookupError> {
-    let ProfileKey { profile, path } = key;
+/// Returns the scalar that has exactly this name, preferably in the given spelling.
+fn named<'s, 'a>(all: &'s [NamedScalar<'a>], name: &KeyMatcher) -> Option<&'s NamedScalar<'a>> {
+    let same = all.iter().rev().filter(|it| name.relation(&it.path) == Some(KeyRelation::Same));
+    same.min_by_key(|it| (it.path != name.key.path, &it.path))
+}
+
+/// Iterates over the keys that a user who typed `path` may have meant.
+fn similar<'s, 'a>(
+    format: DocumentFormat,
+    all: &'s [NamedScalar<'a>],
+    path: &str,
+) -> impl Iterator<Item = &'s NamedScalar<'a>> {
+    let wanted = key_path::loose(path);
+    all.iter().filter(move |it| format.has_spring_keys() && key_path::loose(&it.path) == wanted)
+}
+
+fn read(keyed: &KeyedText, name: &KeyMatcher) -> Result<Value, LookupError> {
+    let ProfileKey { profile, path } = &name.key;
     let format = keyed.format;
     // The last document that has a key wins, and it replaces a list as a whole.
     let bound = |it: &NamedScalar<'_>| format.bound_name(&it.key.path);
     let last: BTreeMap<_, _> =
         active_scalars(keyed, profile).iter().map(|it| (bound(it), it.value.document)).collect();
+    // Spring also binds the spellings that `set` does not take for the same key.
     let wanted = format.relaxed(path);
+    let is_bound = |it: &NamedScalar<'_>| {
+        matches!(name.relation(&it.path), Some(KeyRelation::Same | KeyRelation::Parent))
+            || prefixes(&format.relaxed(&it.path)).any(|parent| parent == wanted)
+    };
     let (found, others): (Vec<_>, Vec<_>) = scalars(keyed)
-        .filter(|it| prefixes(&format.relaxed(&it.path)).any(|parent| parent == wanted))
+        .filter(is_bound)
         .partition(|it| last.get(&bound(it)) == Some(&it.value.document));
-    let relaxed = || found.iter().find(|it| format.relaxed(&it.path) == wanted);
-    if let Some(it) = found.iter().rfind(|it| it.path == *path).or_else(relaxed) {
+    let relaxed = found.iter().rev().filter(|it| format.relaxed(&it.path) == wanted);
+    if let Some(it) = named(&found, name).or_else(|| relaxed.min_by_key(|it| &it.path)) {
         return Ok(it.part.value.clone().into());
     }
     if found.is_empty() {
-        let other = others.first().map(|it| it.key.with_path(path).to_string());
-        return Err(other.map_or(LookupError::Missing, LookupError::Similar));
+        let all = Vec::from_iter(scalars(keyed));
+        let other = others.first().map(|it| it.key.with_path(path));
+        let other = other.or_else(|| similar(format, &all, path).next().map(NamedScalar::name));
+        return Err(other.map_or(LookupError::Missing, |it| LookupError::Similar(it.to_string())));
     }
     Ok(found.into_iter().map(|it| (it.path, it.part.value.clone())).collect())
 }
@@ -137,17 +180,50 @@ pub fn set(
     text: &str,
     name: &str,
     value: &str,
-) -> Result<String, LookupError> {
-    let (target, key) = parse(format, text, name)?;
-    let (key, edited) = if let Some(old) = find_scalar(&target, &key)? {
-        (key, replace(&target, &old, value)?)
+) -> Result<KeyEdit, LookupError> {
+    let (target, mut name) = parse(format, text, name)?;
+    let profile = document_profile(&target, &name.key)?;
+    let mut lookalike = None;
+    let text = if let Some(old) = find_scalar(&target, &name, &profile)? {
+        replace(&target, &old, value)?
     } else {
-        let (key, levels) = new_key(format, &key)?;
-        let edited = write_key(&target, key.clone(), levels, &literal(format, value, ""))?;
-        (key, edited)
+        let (key, levels) = new_key(format, &ProfileKey { profile: profile.clone(), ..name.key })?;
+        lookalike = find_lookalike(&target, &key.path);
+        name = KeyMatcher::new(MatchMode::Exact(format), key.clone());
+        write_key(&target, key, levels, &literal(format, value, ""))?
     };
-    check_applies(&target.reparse(&edited)?, &key, value)?;
-    Ok(edited)
+    let result = target.reparse(&text)?;
+    check_applies(&result, &name, value)?;
+    let own = Vec::from_iter(scalars(&result).filter(|it| it.key.profile == profile));
+    let key = named(&own, &name).map_or_else(|| name.key.clone(), NamedScalar::name);
+    let is_respelled = segments(format, &key.path).ne(segments(format, &name.key.path));
+    Ok(KeyEdit { text, key: key.to_string(), is_respelled, lookalike })
+}
+
+/// Returns the condition of the documents that a write to `key` changes.
+fn document_profile(target: &KeyedText, key: &ProfileKey) -> Result<String, LookupError> {
+    let find = |is_match: fn(&str, &str) -> bool| {
+        target.profiles.iter().rfind(|it| is_match(it, &key.profile)).cloned()
+    };
+    match (find(profiles::is_same), find(profiles::mentions)) {
+        _ if key.profile.is_empty() => Ok(String::new()),
+        (Some(own), _) => Ok(own),
+        (None, Some(profile)) => {
+            Err(LookupError::SharedDocument(ProfileKey { profile, ..key.clone() }.to_string()))
+        }
+        (None, None) => Err(LookupError::Profile(key.profile.clone())),
+    }
+}
+
+/// Returns a JSON or TOML key that .NET or Spring may confuse with a new key or its new parents.
+fn find_lookalike(target: &KeyedText, path: &str) -> Option<String> {
+    let keys = target.values.iter().filter(|_| !target.format.has_spring_keys());
+    let existing: BTreeSet<_> =
+        keys.flat_map(|(key, it)| it.levels.iter().map(|it| slice(&key.path, ..it.end))).collect();
+    let by_letters: BTreeMap<_, _> =
+        existing.iter().map(|it| (without_separators(it), *it)).collect();
+    let mut new = prefixes(path).take_while(|it| !existing.contains(it));
+    new.find_map(|it| by_letters.get(&without_separators(it))).map(|it| (*it).to_owned())
 }
 
 /// Returns the text with another value for a scalar.
@@ -186,9 +262,10 @@ fn write_key(
 }
 
 /// Checks that an application reads the value that was set, and otherwise names the key that wins.
-fn check_applies(result: &KeyedText, key: &ProfileKey, value: &str) -> Result<(), LookupError> {
+fn check_applies(result: &KeyedText, name: &KeyMatcher, value: &str) -> Result<(), LookupError> {
+    let key = &name.key;
     // A new condition changes the name of its own document.
-    if key.is_activation() || read(result, key).is_ok_and(|it| it == value) {
+    if key.is_activation() || read(result, name).is_ok_and(|it| it == value) {
         return Ok(());
     }
     let format = result.format;
@@ -200,32 +277,38 @@ fn check_applies(result: &KeyedText, key: &ProfileKey, value: &str) -> Result<()
     Err(LookupError::Overridden(winner.key.with_path(path).to_string()))
 }
 
-/// Returns the scalar that `key` names, or `None` if the key can be added.
+/// Returns the named scalar in the documents with this `profile`, or `None` if the key can be added.
 fn find_scalar<'a>(
     target: &'a KeyedText,
-    key: &ProfileKey,
+    name: &KeyMatcher,
+    profile: &str,
 ) -> Result<Option<NamedScalar<'a>>, LookupError> {
-    let (format, ProfileKey { profile, path }) = (target.format, key);
-    if !profile.is_empty() && !target.profiles.contains(profile) {
-        return Err(LookupError::Profile(profile.clone()));
+    let format = target.format;
+    let path = &name.key.path;
+    let own = Vec::from_iter(scalars(target).filter(|it| it.key.profile == profile));
+    if let Some(it) = named(&own, name) {
+        return Ok(Some(it.clone()));
     }
-    let own = || scalars(target).filter(|it| it.key.profile == *profile);
+    // `A` and `a` are different keys of a map, but one property. Brackets mark a key of a map.
+    let is_other_entry = |it: &&NamedScalar<'_>| {
+        literal_names(&it.path).count() == literal_names(path).count()
+            && literal_names(&it.path).ne(literal_names(path))
+    };
+    if let Some(it) = similar(format, &own, path).find(|it| !is_other_entry(it)) {
+        return Err(LookupError::Similar(it.path.clone()));
+    }
     let wanted = format.relaxed(path);
-    let similar = own().filter(|it| format.relaxed(&it.path) == wanted);
-    if let Some(it) = similar.max_by_key(|it| it.path == *path) {
-        // In a map, `A` and `a` are different keys, so only the usual spellings count as one.
-        let is_same = it.path.split('[').map(camel_case).eq(path.split('[').map(camel_case));
-        return if is_same { Ok(Some(it)) } else { Err(LookupError::Similar(it.path)) };
-    }
     // A dotted key, such as the name of a logger, is not inside the key that it starts with.
     let is_inside = |it: &NamedScalar<'_>| {
         let in_list = prefixes(&it.path).take_while(|parent| parent.len() >= it.key.path.len());
         let mappings = it.value.levels.iter().map(|level| slice(&it.path, ..level.end));
         in_list.chain(mappings).any(|parent| format.relaxed(parent) == wanted)
     };
-    match own().find(is_inside) {
+    match own.into_iter().find(is_inside) {
         Some(inner) => Err(LookupError::Collection(inner.path)),
-        None if target.is_list() || list_name(path).is_some() => Err(LookupError::NotInList),
+        None if target.is_list() || segments(format, path).any(is_index) => {
+            Err(LookupError::NotInList)
+        }
         None => Ok(None),
     }
 }
@@ -319,6 +402,7 @@ fn set_item(
             (it.key, it.path, if it.part.index == old.part.index { value } else { &*it.part.value })
         });
         scalars(&result).map(|it| (it.key, it.path, &*it.part.value)).eq(expected)
+            && added_failures(target.format, &target.pitfalls, &result.pitfalls).next().is_none()
     };
     // Between brackets, more values need quotes.
     let texts = [literal, &quote(value)].map(|it| [before, it, after].concat());
@@ -330,7 +414,7 @@ fn set_item(
 pub(super) fn fuzz(text: &str, name: &str, value: &str) {
     for format in DocumentFormat::KEYED {
         drop(get(format, text, name));
-        let Ok(result) = set(format, text, name, value) else { continue };
+        let Ok(KeyEdit { text: result, .. }) = set(format, text, name, value) else { continue };
         let keyed = KeyedText::parse_with_list(format, &result);
         assert!(keyed.is_ok_and(|it| scalars(&it).any(|it| it.part.value == value)), "{result:?}");
     }

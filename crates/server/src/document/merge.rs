@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::edit::{CopyMode, edit};
 use super::error::UnreadableContent;
+use super::findings::added_failures;
 use super::format::DocumentFormat;
 use super::keys::{KeyedText, KeyedValue};
 use super::pitfall::Pitfall;
@@ -56,16 +57,10 @@ impl<'a> MergeGoal<'a> {
         mode: CopyMode,
     ) -> Result<KeyedText, UnreadableContent> {
         let result = target.reparse(&edit(self.source, target, keys, mode))?;
-        // Our parser accepts some text on which Spring Boot fails.
-        for pitfall in [Pitfall::DuplicateKey, Pitfall::DocumentStart, Pitfall::Tab] {
-            let has_it = |text: &KeyedText| text.pitfalls.contains_key(&pitfall);
-            if target.format == DocumentFormat::Yaml
-                && has_it(&result)
-                && !has_it(target)
-                && !has_it(self.source)
-            {
-                return Err(UnreadableContent::Malformed);
-            }
+        // A source with tags is not meant for Spring Boot.
+        let is_new = |it| it != Pitfall::Tag || !self.source.pitfalls.contains_key(&it);
+        if added_failures(target.format, &target.pitfalls, &result.pitfalls).any(is_new) {
+            return Err(UnreadableContent::Malformed);
         }
         let lacks_break = target.text.ends_with(|it| !LINE_BREAKS.contains(&it));
         let stripped = result.text.strip_suffix(line_break(&target.text)).filter(|_| lacks_break);
@@ -76,7 +71,13 @@ impl<'a> MergeGoal<'a> {
     }
 
     fn apply(&self, target: &KeyedText) -> Result<KeyedText, UnreadableContent> {
-        let result = self.edit(target, &self.keys, CopyMode::Verbatim)?;
+        let result = match self.edit(target, &self.keys, CopyMode::Verbatim) {
+            // The source may lack quotes that Spring Boot needs.
+            Err(UnreadableContent::Malformed) if target.format == DocumentFormat::Yaml => {
+                return self.edit(target, &self.keys, CopyMode::Inline);
+            }
+            result => result?,
+        };
         // Keys that the target also inherits from an anchor are correct by now, and keep their alias.
         let remaining = &self.mismatches(&result) & &self.keys;
         if remaining.is_empty() || target.format != DocumentFormat::Yaml {

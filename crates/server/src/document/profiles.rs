@@ -1,5 +1,6 @@
 //! Spring profiles: the conditions under which a document applies.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::format::DocumentFormat;
@@ -41,9 +42,32 @@ pub(crate) fn is_activation(path: &str) -> bool {
         && ACTIVATION_KEYS.contains(&&*DocumentFormat::Yaml.bound_name(path))
 }
 
+/// Returns the profiles or expressions as one condition, which is equal for any order.
+pub(super) fn join<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: BTreeSet<_> = names.map(str::trim).filter(|it| !it.is_empty()).collect();
+    Vec::from_iter(names).join(",")
+}
+
+/// Returns whether two results of [`join`] differ at most in spaces.
+pub(crate) fn is_same(condition: &str, other: &str) -> bool {
+    let [condition, other] = [condition, other].map(|it| it.bytes().filter(|it| *it != b' '));
+    condition.eq(other)
+}
+
+/// Iterates over the profiles in a condition.
+pub(crate) fn names(condition: &str) -> impl Iterator<Item = &str> {
+    condition.split(|it| " ,|&!()[]'\"".contains(it)).filter(|it| !it.is_empty())
+}
+
+/// Returns whether two conditions have a profile in common.
+pub(crate) fn mentions(condition: &str, other: &str) -> bool {
+    let other: BTreeSet<_> = names(other).collect();
+    names(condition).any(|it| other.contains(it))
+}
+
 /// Evaluates an expression such as `prod & !(eu | us)` for the comma-separated `active` profiles.
 /// The limit on the length of a profile bounds the recursion.
-pub(super) fn matches(expression: &str, active: &str) -> bool {
+pub(crate) fn matches(expression: &str, active: &str) -> bool {
     let expression = expression.trim();
     for operator in [',', '|', '&'] {
         let mut depth = 0;

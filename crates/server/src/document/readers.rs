@@ -15,7 +15,7 @@ use super::{json, properties, toml, xml, yaml};
 use crate::codec::yaml_cost::YamlOutput;
 
 /// Maximum size of content for which a tree is built, and the memory for parsing it.
-pub(super) const MAX_TREE_CONTENT_BYTES: usize = 1 << 20;
+pub(crate) const MAX_TREE_CONTENT_BYTES: usize = 1 << 20;
 const TREE_MEMORY: usize = 96 << 20;
 
 fn decode(content: &[u8]) -> Result<&str, SyntaxError> {
@@ -118,11 +118,28 @@ pub(crate) fn tree(
     format: Option<DocumentFormat>,
     content: &[u8],
 ) -> Result<SourceTree<'_>, UnreadableContent> {
+    build_tree(format, content, ContentReading::new(TREE_MEMORY))
+}
+
+/// Like [`tree`], but faster, because its pitfalls and comments are incomplete.
+pub(crate) fn bare_tree(
+    format: Option<DocumentFormat>,
+    content: &[u8],
+) -> Result<SourceTree<'_>, UnreadableContent> {
+    let mut reading = ContentReading::new(TREE_MEMORY);
+    reading.skips_checks = true;
+    build_tree(format, content, reading)
+}
+
+fn build_tree<'a>(
+    format: Option<DocumentFormat>,
+    content: &'a [u8],
+    mut reading: ContentReading<'a>,
+) -> Result<SourceTree<'a>, UnreadableContent> {
     if content.len() > MAX_TREE_CONTENT_BYTES {
         return Err(UnreadableContent::TooLarge);
     }
     let format = format.filter(|it| it.has_keys()).ok_or(UnreadableContent::Malformed)?;
-    let mut reading = ContentReading::new(TREE_MEMORY);
     reading.tree = Some(SourceTree::new(format));
     read(format, str::from_utf8(content).map_err(malformed)?, &mut reading)?;
     let mut tree = reading.tree.ok_or(UnreadableContent::Malformed)?;

@@ -32,6 +32,8 @@ pub(super) struct ContentReading<'a> {
     /// The memory that the reader may use.
     pub(super) memory: usize,
     pub(super) findings: Findings,
+    /// Whether the caller needs neither the findings nor the comments.
+    pub(super) skips_checks: bool,
     pub(super) tree: Option<SourceTree<'a>>,
     /// The paths of all scalar values, if the caller needs them.
     pub(super) paths: Option<HashSet<u64>>,
@@ -64,7 +66,9 @@ impl<'a> ContentReading<'a> {
     ) -> Result<(), UnreadableContent> {
         let (layout, is_key): (NodeLayout, _) = (layout.into(), self.expects_key());
         let slot = self.next_slot(&node, layout.span.start);
-        if let (Some(at), SourceNode::Scalar(_) | SourceNode::List(_)) = (slot.key_at, &node) {
+        if let (Some(at), SourceNode::Scalar(_) | SourceNode::List(_)) = (slot.key_at, &node)
+            && !self.skips_checks
+        {
             self.findings.define(at, (slot.scope, slot.path));
         }
         if let SourceNode::List(_) | SourceNode::Mapping(_) = node {
@@ -89,6 +93,7 @@ impl<'a> ContentReading<'a> {
         let value = pending.insert(ValueSlot { path: slot.path, scope: !at, key_at: Some(at) });
         if let SourceNode::Scalar(name) = node
             && !name.is_merge_key()
+            && !self.skips_checks
         {
             value.path = name.value.split('.').fold(slot.path, |path, it| path_hash((path, it)));
             value.scope = slot.scope;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::error::UnreadableContent;
+use super::findings::added_failures;
 use super::flat::FlatContent;
 use super::format::{DocumentFormat, quote};
-use super::key_name::KeyName;
-use super::keys::document_profiles;
+use super::keys::{document_profiles, exact_path};
 use super::lookup::{LookupError, literal};
 use super::profiles::ProfileKey;
 use super::readers::{self, MAX_TREE_CONTENT_BYTES};
@@ -62,13 +62,6 @@ pub(crate) struct ValueOccurrence {
     pub(crate) form: OccurrenceForm,
 }
 
-impl ValueOccurrence {
-    /// Returns whether the scalar is this key's value, or a part of it.
-    pub(crate) fn is_below(&self, name: &KeyName) -> bool {
-        name.covers(&self.key.path, &self.key.profile)
-    }
-}
-
 /// Returns the scalars that contain `value`, including those that a later definition overrides.
 pub(crate) fn find(
     flat: &FlatContent<'_>,
@@ -84,7 +77,7 @@ pub(crate) fn find(
         index,
         key: ProfileKey {
             profile: profiles.get(it.document).cloned().unwrap_or_default(),
-            path: it.path.clone(),
+            path: exact_path(flat, it, it.path.len()),
         },
         form,
     });
@@ -105,7 +98,7 @@ enum EditStyle {
 /// contain it once.
 ///
 /// # Errors
-/// The result would be too large, or would not have exactly these changes.
+/// The result would be too large, would not have exactly these changes, or could not be loaded.
 pub(crate) fn replace(
     flat: &FlatContent<'_>,
     text: &str,
@@ -195,7 +188,8 @@ fn verify(
     });
     let actual =
         after.values.iter().map(|it| (it.document, &it.path, Cow::from(&*it.scalar.value)));
-    actual.eq(expected).then_some(()).ok_or(LookupError::Unwritable)
+    let mut failures = added_failures(tree.format, &before.tree.pitfalls, &tree.pitfalls);
+    (actual.eq(expected) && failures.next().is_none()).then_some(()).ok_or(LookupError::Unwritable)
 }
 
 /// Replaces every occurrence of one form, for the fuzz target and the tests.

@@ -57,6 +57,28 @@ fn get_returns_value_of_active_profiles() {
 }
 
 #[test]
+fn merged_fields_keep_position_of_merge_key() {
+    for (mapping, expected) in [
+        ("{<<: *x, a.b: 3}", "3"),
+        ("{a.b: 3, <<: *x}", "1"),
+        ("{a: {b: 3}, <<: *x}", "3"),
+        ("{<<: *x, a.b: 2, a: {b: 3}}", "2"),
+        ("{<<: [{a: {b: 4}}, *x]}", "4"),
+    ] {
+        let text = format!("x: &x {{a: {{b: 1}}}}\ny: {mapping}");
+        assert_eq!(get(Yaml, &text, "y.a.b"), Ok(expected.into()), "{mapping}");
+    }
+}
+
+#[test]
+fn long_keys_are_matched_in_linear_time() {
+    // Quadratic work on any of these would exceed the time limit of the suite.
+    for input in ["0.b", "0.0.b@p\x000.", "a[0].b\0[0]", "[a\0[", "a\0a@\0.b", "\"a\0\"\\\\"] {
+        super::fuzz::fuzz_long_keys(input.as_bytes());
+    }
+}
+
+#[test]
 fn properties_separator_next_to_comment_is_ignored() {
     for (gap, is_split) in [
         ("#---", true),
@@ -93,18 +115,18 @@ fn set_keeps_comments_layout_and_quoting() {
         (Toml, "[a] # c\nb = 1\n", "a.c=x", "[a] # c\nb = 1\nc = \"x\"\n"),
     ] {
         let (name, value) = assignment.split_once('=').unwrap();
-        assert_eq!(set(format, before, name, value).as_deref(), Ok(after));
+        assert_eq!(set(format, before, name, value).map(|it| it.text).as_deref(), Ok(after));
     }
 }
 
 #[test]
 fn set_value_stays_text() {
-    let values = "| |x: y|x\nb: 2|*a|&a|!t| x |# c|a #c|[1]|{}|'|\"|\\|=|no|null|~|0123|${a:b}|测|\u{7f}|\u{2028}|-";
+    let values = "| |x: y|x\nb: 2|*a|&a|!t| x |# c|a #c|[1]|{}|'|\"|\\|=|no|null|~|0123|${a:b}|测|\u{7f}|\u{2028}|\u{fffe}|-";
     for (format, text) in
         [(Yaml, "a: 1"), (Properties, "a 1"), (Json, "{\"a\": 1}"), (Toml, "a = 1")]
     {
         for (value, name) in values.split('|').flat_map(|it| [(it, "a"), (it, "n.m")]) {
-            let found = set(format, text, name, value).and_then(|it| get(format, &it, name));
+            let found = set(format, text, name, value).and_then(|it| get(format, &it.text, name));
             assert_eq!(found, Ok(value.into()), "{format:?} {name}");
         }
     }
@@ -118,6 +140,7 @@ fn set_refuses_to_change_other_keys() {
         ("m", LookupError::Collection("m.k".into())),
         ("l", LookupError::Collection("l[0]".into())),
         ("l[1]", LookupError::NotInList),
+        ("[0].k", LookupError::NotInList),
         ("m.K", LookupError::Similar("m.k".into())),
         ("m.k.n", LookupError::Unwritable),
         ("m..n", LookupError::Path),

@@ -19,7 +19,7 @@ pub(crate) fn slice(text: &str, range: impl SliceIndex<str, Output = str>) -> &s
 }
 
 /// Returns the offset of the first line break at or after `at`.
-pub(super) fn line_end(text: &str, at: usize) -> usize {
+pub(crate) fn line_end(text: &str, at: usize) -> usize {
     slice(text, at..).find(LINE_BREAKS).map_or(text.len(), |length| at + length)
 }
 

@@ -147,11 +147,6 @@ impl<'a> SourceTree<'a> {
         if let SourceNode::Scalar(scalar) = self.node(index)? { Some(scalar) } else { None }
     }
 
-    /// Returns whether the content is one list, as Sentinel's rules are.
-    pub(crate) fn is_list(&self) -> bool {
-        matches!(*self.documents, [root] if matches!(self.node(root), Some(SourceNode::List(_))))
-    }
-
     /// Returns whether a key has no separator, so that it is probably the rest of a value.
     pub(crate) fn is_bare(&self, key: NodeIndex) -> bool {
         self.nodes.get(key).is_some_and(|(_, it)| it.is_bare)

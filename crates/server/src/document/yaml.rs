@@ -9,13 +9,14 @@ use std::ops::Range;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle, Tag};
 
 use super::error::{UnreadableContent, malformed, too_large};
+use super::format::is_unprintable;
 use super::pitfall::Pitfall;
 use super::reading::ContentReading;
 use super::text::{after_blanks, line_end, slice};
 use super::tree::{EntryShape, NodeLayout, SourceNode, SourceScalar};
 use super::value;
 use crate::codec::line_column::lines;
-use crate::codec::yaml_cost::{self, YamlOutput};
+use crate::codec::yaml_cost::{YamlMeter, YamlOutput};
 
 /// SnakeYAML's default `nestingDepthLimit`.
 const MAX_DEPTH: usize = 50;
@@ -46,13 +47,10 @@ pub(super) fn read<'a>(
     text: &'a str,
     out: &mut ContentReading<'a>,
 ) -> Result<(), UnreadableContent> {
-    if out.tree.is_some() {
-        yaml_cost::check(text, YamlOutput::Tree, out.memory).map_err(too_large)?;
-    }
+    // The walk expands no alias, so it can measure what the users of its tree will expand.
+    let mut meter = out.tree.is_some().then(|| YamlMeter::new(text, YamlOutput::Tree, out.memory));
     if !text.is_ascii() || text.contains('\u{7f}') {
-        // YAML 1.1 forbids these characters, or treats them as line breaks.
-        let is_special = |it| matches!(it, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}');
-        for (at, _) in text.match_indices(is_special) {
+        for (at, _) in text.match_indices(is_unprintable) {
             out.findings.add(at, Pitfall::InvisibleCharacter);
         }
     }
@@ -66,6 +64,9 @@ pub(super) fn read<'a>(
     let mut has_document = false;
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(malformed)?;
+        if let Some(meter) = &mut meter {
+            meter.observe(&event).map_err(too_large)?;
+        }
         let at = span.start.byte_offset().unwrap_or_default();
         if event.is_node() {
             walk.node(event, span)?;
@@ -76,8 +77,10 @@ pub(super) fn read<'a>(
             walk.out.findings.add(at, is_unmarked.then_some(Pitfall::DocumentStart));
         }
     }
-    walk.check_gap(text.len());
-    walk.find_comments(text.len()..text.len());
+    if !walk.out.skips_checks {
+        walk.check_gap(text.len());
+        walk.find_comments(text.len()..text.len());
+    }
     Ok(())
 }
 
@@ -97,11 +100,13 @@ impl<'a> YamlWalk<'a, '_> {
         }
         let is_switch = std::mem::take(&mut self.is_switch);
         let (node, mut layout) = if let Event::Scalar(value, style, _, tag) = event {
-            if style == ScalarStyle::Plain && tag.is_none() {
+            let is_checked = !self.out.skips_checks;
+            if is_checked && style == ScalarStyle::Plain && tag.is_none() {
                 let pitfall = self.plain_pitfall(&value, is_switch);
                 self.out.findings.add(at, pitfall);
             }
-            self.is_switch = is_key
+            self.is_switch = is_checked
+                && is_key
                 && (self.parents.last().is_some_and(|it| it.is_switch)
                     || scalar::is_switch(&value));
             let (mut scalar, layout) = self.scalar(value, style, range, anchor.is_some());
@@ -176,9 +181,11 @@ impl<'a> YamlWalk<'a, '_> {
             let shape = if self.is_in_flow() { EntryShape::Value } else { EntryShape::Lines };
             return (SourceScalar::plain(""), NodeLayout::new(shape, self.end..self.end));
         }
-        self.check_source(span.clone(), style, self.out.expects_key());
-        if value.contains('#') {
-            self.find_comments(span.clone());
+        if !self.out.skips_checks {
+            self.check_source(span.clone(), style, self.out.expects_key());
+            if value.contains('#') {
+                self.find_comments(span.clone());
+            }
         }
         self.end = slice(text, ..span.end).trim_ascii_end().len();
         let mut layout = NodeLayout::from(span.start.min(self.end)..self.end);

@@ -29,14 +29,14 @@ async fn search_finds_definitions_and_says_what_it_skipped() {
         for (data_id, content) in [
             ("a.yaml", "db:\r\n    pool:\r\n        maxSize: 1\r\nmax-size: 2\r\n"),
             ("b.properties", "x=${db.pool.max-size}\ndb.pool.max_size=3\ndb.pool.max-size=4"),
-            ("c.yaml", "max-size: ["),
-            ("d.yaml", "other: ["),
+            ("c.yaml", "db.pool.max-size: ["),
+            ("d.yaml", "max-size: ["),
             ("e.yaml", "secret: {db.pool.maxSize: 5}"),
         ] {
             masked.store(&format!("{namespace}/k/{data_id}"), content).await;
         }
     }
-    let stored = "a.yaml:3: b.properties:1: b.properties:2: b.properties:3: e.yaml:1:";
+    let stored = "a.yaml:3: b.properties:1: b.properties:2: b.properties:3: c.yaml:1: e.yaml:1:";
     let viewed = "a.yaml:1: b.properties:1: b.properties:2: b.properties:3:";
     let skipped = "1 configuration searched without masked values";
     let unparsed = "1 configuration could not be parsed";
@@ -101,6 +101,30 @@ async fn history_lists_keys_without_confirming_guesses() {
     assert!(
         all.stderr.contains("the keys of 2 changes are unknown") && !all.stdout.contains(MARKER)
     );
+}
+
+#[tokio::test]
+async fn loose_matching_confirms_no_hidden_name_or_value() {
+    let masked = MaskedCluster::start().await;
+    let text = |value| {
+        format!("secret: {{user: {value}}}\nl: [{{token: \"a\\x3ab\"}}]\nurl: \"x\\u003ay\"\n")
+    };
+    masked.store("dev/g/h.yaml", &text(1)).await;
+    masked.store("dev/g/h.yaml", &text(2)).await;
+    for [right, wrong] in
+        [["user", "name"], ["secret.user", "secret.name"], ["secret.user@a", "secret.name@a"]]
+    {
+        let history = async |key| masked.touched("viewer", &format!("key={key}")).await;
+        assert_eq!(history(right).await, history(wrong).await, "{right}");
+    }
+    assert_eq!(masked.touched("dev", "key=user&reveal=true").await[0][0]["key"], "secret.user");
+    let search = async |query| masked.get("dev", &format!("search?group=g&text={query}")).await;
+    for [right, wrong] in [["a:b", "a:c"], ["secret.user", "secret.name"]] {
+        assert_eq!(search(right).await, search(wrong).await, "{right}");
+    }
+    for query in ["x:y", "a:b&reveal=true"] {
+        assert_eq!(search(query).await["matches"][0]["dataId"], "h.yaml", "{query}");
+    }
 }
 
 #[tokio::test]

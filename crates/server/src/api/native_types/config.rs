@@ -10,7 +10,7 @@ use crate::domain::applications::clients::ItemSuggestion;
 use crate::domain::applications::known_clients::{KnownClients, ListenerFacts};
 use crate::domain::applications::reach::notes::HoldingGap;
 use crate::domain::applications::usage::observation::Observation;
-use crate::domain::config::key_history::{OldestChange, TouchedKeys};
+use crate::domain::config::key_history::{OldestChange, SkippedChanges, TouchedKeys};
 use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
@@ -160,6 +160,9 @@ pub struct HistoryList<R = HistoryRow> {
     // Servers before 0.3.0 omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision_changes: Option<u64>,
+    /// Present with the key parameter, if keys were compared. Release 0.7.0 omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<SkippedChanges>,
     /// Present only with the at parameter, if the caller may see the config.
     // Older servers ignore that parameter.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -3,7 +3,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::document::format::{camel_case, prefixes};
+use crate::document::format::prefixes;
+use crate::document::key_path::camel_case;
 use crate::document::keys::{KeyedText, KeyedValue};
 use crate::document::outline::OutlineEntry;
 use crate::document::profiles::ProfileKey;

@@ -1,5 +1,7 @@
 //! The keys that a config defines, with their names and values as its view shows them.
 
+use std::collections::BTreeMap;
+
 use quorate_core::content::Md5;
 
 use super::view::{HiddenReason, MaskedView, PLACEHOLDER};
@@ -7,8 +9,8 @@ use super::{ConfigMasking, ContentVersion};
 use crate::document::error::UnreadableContent;
 use crate::document::flat::FlatContent;
 use crate::document::format::DocumentFormat;
-use crate::document::keys::{KeyedText, KeyedValue};
-use crate::document::profiles::is_activation;
+use crate::document::keys::{KeyedText, KeyedValue, ValuePart};
+use crate::document::profiles::{ProfileKey, is_activation};
 use crate::document::readers;
 
 /// The definition of one leaf key. A list is one value.
@@ -36,8 +38,8 @@ pub(crate) fn key_id(name: &str) -> String {
     DocumentFormat::Yaml.bound_name(name)
 }
 
-/// Returns the definitions in the order of the text, or `None` for content without keys. Runs the
-/// parser on the calling thread.
+/// Returns the definitions in the order of the text, without the conditions of documents, or `None`
+/// for content that is not a mapping of keys. Runs the parser on the calling thread.
 ///
 /// # Errors
 /// The reason that no key can be shown.
@@ -46,90 +48,119 @@ pub(crate) fn definitions(
     version: &ContentVersion,
     masking: Option<&ConfigMasking>,
 ) -> Result<Option<Vec<KeyDefinition>>, HiddenReason> {
-    let format = DocumentFormat::of(data_id, version.content_type);
-    if !format.is_some_and(DocumentFormat::has_keys) {
-        return Ok(None);
-    }
-    let view = masking.map(|it| it.view(data_id, version));
-    if let Some(reason) = view.as_ref().and_then(MaskedView::hidden) {
-        return Err(reason);
-    }
-    read(format, version, view.as_ref()).map_err(|error| match error {
-        UnreadableContent::Malformed => HiddenReason::Unparsable,
-        UnreadableContent::TooLarge => HiddenReason::TooLarge,
-    })
+    let keys = VisibleKeys::read(data_id, version, masking)?.filter(|it| !it.keyed.is_list());
+    Ok(keys.map(|keys| {
+        let all = keys.keyed.in_order().into_iter().filter(|(key, _)| !key.is_activation());
+        all.filter_map(|(key, value)| keys.describe(key, value)).collect()
+    }))
 }
 
-fn read(
-    format: Option<DocumentFormat>,
-    version: &ContentVersion,
-    view: Option<&MaskedView>,
-) -> Result<Option<Vec<KeyDefinition>>, UnreadableContent> {
-    let tree = readers::tree(format, &version.content)?;
-    if tree.is_list() {
-        return Ok(None);
-    }
-    let flat = FlatContent::new(&tree)?;
-    let keyed = KeyedText::new(&flat, &version.text())?;
-    let has_secret_profile = view.is_some_and(|view| has_secret_profile(&flat, view));
-    let mut all = Vec::new();
-    for (key, value) in keyed.in_order().into_iter().filter(|(key, _)| !key.is_activation()) {
-        let mut definition =
-            describe(&flat, view, &key.profile, value).ok_or(UnreadableContent::Malformed)?;
-        if has_secret_profile && !key.profile.is_empty() {
-            PLACEHOLDER.clone_into(&mut definition.profile);
-            definition.is_secret = true;
+/// A parsed version, and what its view shows.
+pub(crate) struct VisibleKeys {
+    /// Not masked.
+    pub(crate) keyed: KeyedText,
+    view: Option<MaskedView>,
+    /// The source of each scalar, if there is no view.
+    written: Vec<String>,
+    has_secret_profile: bool,
+}
+
+impl VisibleKeys {
+    /// Returns `None` for a format without keys. Runs the parser on the calling thread.
+    ///
+    /// # Errors
+    /// The reason that no key can be shown.
+    pub(crate) fn read(
+        data_id: &str,
+        version: &ContentVersion,
+        masking: Option<&ConfigMasking>,
+    ) -> Result<Option<Self>, HiddenReason> {
+        let format = DocumentFormat::of(data_id, version.content_type);
+        if !format.is_some_and(DocumentFormat::has_keys) {
+            return Ok(None);
         }
-        all.push(definition);
+        let view = masking.map(|it| it.view(data_id, version));
+        if let Some(reason) = view.as_ref().and_then(MaskedView::hidden) {
+            return Err(reason);
+        }
+        let keys = readers::tree(format, &version.content).and_then(|tree| {
+            let flat = FlatContent::new(&tree)?;
+            let unmasked = flat.values.iter().filter(|_| view.is_none());
+            Ok(Some(Self {
+                keyed: KeyedText::with_list(&flat, &version.text())?,
+                written: unmasked.map(|it| it.scalar.written.to_string()).collect(),
+                has_secret_profile: view.as_ref().is_some_and(|it| has_secret_profile(&flat, it)),
+                view,
+            }))
+        });
+        keys.map_err(|error| match error {
+            UnreadableContent::Malformed => HiddenReason::Unparsable,
+            UnreadableContent::TooLarge => HiddenReason::TooLarge,
+        })
     }
-    Ok(Some(all))
+
+    pub(crate) fn describe(&self, key: &ProfileKey, value: &KeyedValue) -> Option<KeyDefinition> {
+        self.describe_parts(key, &value.parts, value.parts.first()?.key_bytes)
+    }
+
+    /// Describes one scalar in a list as if it were a key.
+    pub(crate) fn describe_item(
+        &self,
+        key: &ProfileKey,
+        part: &ValuePart,
+    ) -> Option<KeyDefinition> {
+        self.describe_parts(key, std::slice::from_ref(part), part.path.len())
+    }
+
+    fn describe_parts(
+        &self,
+        ProfileKey { profile, .. }: &ProfileKey,
+        parts: &[ValuePart],
+        key_bytes: usize,
+    ) -> Option<KeyDefinition> {
+        let view = self.view.as_ref();
+        let key = parts.first()?.path.get(..key_bytes)?;
+        let mut name = key;
+        let mut items = Vec::new();
+        let mut is_list = false;
+        for part in parts {
+            let (path, shown) = match view {
+                Some(view) => view.line(part.index).map(|line| (line.path, line.shown))?,
+                None => (&*part.path, &**self.written.get(part.index)?),
+            };
+            let position = path.strip_prefix(key).unwrap_or_else(|| {
+                name = path;
+                ""
+            });
+            is_list |= !position.is_empty();
+            items.push(if position.is_empty() {
+                shown.to_owned()
+            } else {
+                format!("{position} = {shown}")
+            });
+        }
+        // A secret collection is shown once.
+        items.dedup();
+        let scalars: BTreeMap<_, _> = parts.iter().map(|it| (it.item(), &it.text)).collect();
+        let hides_profile = self.has_secret_profile && !profile.is_empty();
+        let mut lines = parts.iter().filter_map(|it| view?.line(it.index));
+        Some(KeyDefinition {
+            id: key_id(key),
+            digest: Md5::compute(format!("{:?}", (profile, scalars)).as_bytes()),
+            name: name.to_owned(),
+            is_name_masked: name != key,
+            profile: if hides_profile { PLACEHOLDER } else { profile }.to_owned(),
+            value: items.join(", "),
+            is_secret: hides_profile || lines.any(|it| it.is_secret),
+            is_list,
+        })
+    }
 }
 
 /// Returns whether the view masks a profile, which is a value too.
 pub(crate) fn has_secret_profile(flat: &FlatContent<'_>, view: &MaskedView) -> bool {
     let mut profiles = flat.values.iter().enumerate().filter(|(_, it)| is_activation(&it.path));
     profiles.any(|(index, _)| view.line(index).is_none_or(|it| it.is_secret))
-}
-
-fn describe(
-    flat: &FlatContent<'_>,
-    view: Option<&MaskedView>,
-    profile: &str,
-    value: &KeyedValue,
-) -> Option<KeyDefinition> {
-    let first = value.parts.first()?;
-    let key = first.path.get(..first.key_bytes)?;
-    let mut name = key;
-    let mut items = Vec::new();
-    let mut is_list = false;
-    for part in &value.parts {
-        let (path, shown) = match view {
-            Some(view) => view.line(part.index).map(|line| (line.path, line.shown))?,
-            None => (&*part.path, &*flat.values.get(part.index)?.scalar.written),
-        };
-        let position = path.strip_prefix(key).unwrap_or_else(|| {
-            name = path;
-            ""
-        });
-        is_list |= !position.is_empty();
-        items.push(if position.is_empty() {
-            shown.to_owned()
-        } else {
-            format!("{position} = {shown}")
-        });
-    }
-    // A secret collection is shown once.
-    items.dedup();
-    Some(KeyDefinition {
-        id: key_id(key),
-        digest: Md5::compute(format!("{:?}", (profile, value.scalars())).as_bytes()),
-        name: name.to_owned(),
-        is_name_masked: name != key,
-        profile: profile.to_owned(),
-        value: items.join(", "),
-        is_secret: value.parts.iter().filter_map(|it| view?.line(it.index)).any(|it| it.is_secret),
-        is_list,
-    })
 }
 
 #[cfg(test)]

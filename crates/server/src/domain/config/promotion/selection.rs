@@ -9,59 +9,112 @@ use super::plan::{
 use crate::codec::excerpt::excerpt;
 use crate::codec::glob;
 use crate::document::format::{DocumentFormat, prefixes};
+use crate::document::key_name::{KeyMatcher, KeyName, KeyRelation, MatchMode};
+use crate::document::key_path::{self, literal_names};
 use crate::document::keys::{KeyedText, KeyedValue};
-use crate::document::profiles::ProfileKey;
+use crate::document::profiles::{self, ProfileKey};
 
-/// One list of a [`KeySelection`].
-struct KeyMatcher {
-    names: HashSet<String>,
-    patterns: HashSet<String>,
+/// Splits one list of a [`KeySelection`] into the `known` names and the other items.
+fn partition(
+    list: impl Iterator<Item = String>,
+    known: &HashSet<String>,
+) -> Result<(HashSet<String>, HashSet<String>), PromotionObstacle> {
+    let (names, others): (HashSet<_>, HashSet<_>) = list.partition(|it| known.contains(it));
+    if others.len() > MAX_KEY_PATTERNS {
+        return Err(PromotionObstacle::TooManyPatterns);
+    }
+    Ok((names, others))
 }
 
-impl KeyMatcher {
-    /// Checks that each item, after `normalize`, matches one of the `known` keys.
-    fn new(
-        list: &[String],
-        known: &HashSet<String>,
-        normalize: impl Fn(&str) -> String,
-    ) -> Result<Self, PromotionObstacle> {
-        let (names, patterns) =
-            list.iter().map(|it| normalize(it)).partition(|it| known.contains(it));
-        let matcher = Self { names, patterns };
-        if matcher.patterns.len() > MAX_KEY_PATTERNS {
-            return Err(PromotionObstacle::TooManyPatterns);
-        }
-        let is_unknown = |it: &&String| *it != "*" && !known.iter().any(|key| covers(it, key));
-        let unknown: HashSet<_> = matcher.patterns.iter().filter(is_unknown).collect();
-        match list.iter().find(|it| unknown.contains(&normalize(it))) {
-            Some(unknown) => Err(PromotionObstacle::UnknownKey(excerpt(unknown).into_owned())),
-            None => Ok(matcher),
-        }
-    }
-
-    fn has_pattern(&self, name: &str) -> bool {
-        self.patterns.iter().any(|it| covers(it, name))
-    }
+/// Fails with the first item that matches no key.
+fn check_known(
+    list: &[String],
+    is_unknown: impl Fn(&str) -> bool,
+) -> Result<(), PromotionObstacle> {
+    let unknown = list.iter().find(|it| *it != "*" && is_unknown(it));
+    unknown.map_or(Ok(()), |it| Err(PromotionObstacle::UnknownKey(excerpt(it).into_owned())))
 }
 
-fn covers(pattern: &str, key: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     // A longer pattern could match only with repeated wildcards, and is slow to scan.
-    pattern.len() <= 2 * key.len() + 1 && glob::matches(pattern, key)
-        || key.strip_prefix(pattern).is_some_and(|rest| rest.starts_with(['.', '[', '@']))
+    pattern.len() <= 2 * name.len() + 1 && glob::matches(pattern, name)
 }
 
-/// Returns a name in the form in which exclusions are compared. Profiles have only one spelling.
-fn relaxed(format: DocumentFormat, name: &str) -> String {
-    let (path, profile) = name.split_at(name.find('@').unwrap_or(name.len()));
-    format.relaxed(path) + profile
+/// An included item that is not a key's name as the plan prints it: a pattern, a parent key or
+/// another spelling.
+struct IncludedItem {
+    text: String,
+    matcher: KeyMatcher,
+}
+
+impl IncludedItem {
+    fn is_name_of(&self, key: &ProfileKey) -> bool {
+        profiles::is_same(&self.matcher.key.profile, &key.profile)
+            && self.matcher.relation(&key.path) == Some(KeyRelation::Same)
+    }
+
+    fn covers(&self, key: &ProfileKey, spellings: &[String]) -> bool {
+        self.matcher.covers(key) || spellings.iter().any(|it| matches_pattern(&self.text, it))
+    }
+}
+
+/// An exclusion protects a value, so it covers every spelling that could change the value. Its
+/// names are compared in these forms.
+#[derive(Clone, Copy)]
+enum ExclusionForm {
+    Loose,
+    /// For a name in brackets, which is literal unless it is part of a pattern.
+    Bracketed,
+}
+
+impl ExclusionForm {
+    fn of(item: &str) -> Self {
+        let is_literal = !item.contains('*') && literal_names(item).next().is_some();
+        if is_literal { Self::Bracketed } else { Self::Loose }
+    }
+
+    fn spell(self, format: DocumentFormat, key: &ProfileKey) -> String {
+        let path = match self {
+            _ if !format.has_spring_keys() => key.path.clone(),
+            Self::Loose => key_path::loose(&key.path),
+            Self::Bracketed => format!("[]{}", format.relaxed(&key.path)),
+        };
+        ProfileKey { profile: key.profile.replace(' ', ""), path }.to_string()
+    }
+}
+
+/// Returns a name that a user has typed, or that a plan shows, in the form of an exclusion.
+fn exclusion_name(format: DocumentFormat, name: &str) -> String {
+    ExclusionForm::of(name).spell(format, &KeyName::new(name).key())
 }
 
 /// Returns the names that exclude a key: those of the key and of its list `items`, each with and
-/// without the profile.
-fn exclusion_names(format: DocumentFormat, key: &ProfileKey, items: Vec<&str>) -> Vec<String> {
+/// without the profile. `named` has the profiles in the exclusions.
+fn exclusion_names(
+    format: DocumentFormat,
+    key: &ProfileKey,
+    items: Vec<&str>,
+    named: &BTreeSet<String>,
+) -> BTreeSet<String> {
     let paths = items.into_iter().chain([""]).map(|item| [&key.path, item].concat());
-    let names = paths.flat_map(|it| [key.with_path(&it).to_string(), it]);
-    Vec::from_iter(names.map(|it| relaxed(format, &it)).collect::<BTreeSet<_>>())
+    // A document for several profiles changes the value in each of them.
+    let shared = profiles::names(&key.profile).filter(|it| profiles::matches(&key.profile, it));
+    let conditions: BTreeSet<_> =
+        shared.filter(|it| named.contains(*it)).chain([&key.profile, ""]).collect();
+    let names = paths.flat_map(|path| {
+        conditions
+            .iter()
+            .map(move |it| ProfileKey { profile: (*it).to_owned(), path: path.clone() }.to_string())
+    });
+    let keys = names.map(|it| KeyName::new(&it).key());
+    let forms = [ExclusionForm::Loose, ExclusionForm::Bracketed];
+    keys.flat_map(|key| forms.map(|it| it.spell(format, &key))).collect()
+}
+
+/// Returns whether an exclusion is a pattern for a name, or one of its parents.
+fn excludes(pattern: &str, name: &str) -> bool {
+    matches_pattern(pattern, name)
+        || name.strip_prefix(pattern).is_some_and(|rest| rest.starts_with(['.', '[', '@']))
 }
 
 /// Returns, for each change, whether it would alter an excluded value.
@@ -75,29 +128,27 @@ fn exclusions(
         return Ok(vec![false; groups.len()]);
     }
     let format = source.format;
+    let named: BTreeSet<_> = list.iter().map(|it| KeyName::new(it).key().profile).collect();
     let known = sides.iter().flat_map(|it| &it.values);
-    let known = known
-        .flat_map(|(key, it)| exclusion_names(format, key, it.scalars().into_keys().collect()));
-    let known = known.chain(changes.iter().map(|it| relaxed(format, &it.key))).collect();
-    let excluded = KeyMatcher::new(list, &known, |it| relaxed(format, it))?;
-    let profiles: BTreeSet<_> = list.iter().filter_map(|it| Some(it.split_once('@')?.1)).collect();
+    let known = known.flat_map(|(key, it)| {
+        exclusion_names(format, key, it.scalars().into_keys().collect(), &named)
+    });
+    let known = known.chain(changes.iter().map(|it| exclusion_name(format, &it.key))).collect();
+    let (excluded, patterns) = partition(list.iter().map(|it| exclusion_name(format, it)), &known)?;
+    let unknown: HashSet<_> =
+        patterns.iter().filter(|it| !known.iter().any(|name| excludes(it, name))).collect();
+    check_known(list, |it| unknown.contains(&exclusion_name(format, it)))?;
     let is_excluded = |(group, change): (&KeyGroup<'_>, &KeyChange)| {
         let mut names = group.keys.iter().flat_map(|key| {
             let [new, old] =
                 sides.map(|it| it.values.get(key).map(KeyedValue::scalars).unwrap_or_default());
             let items = new.keys().chain(old.keys()).filter(|it| new.get(*it) != old.get(*it));
-            let items: Vec<_> = items.copied().collect();
-            // A document for several profiles changes the value in each of them.
-            let named =
-                key.profile.split([',', '|']).map(str::trim).filter(|it| profiles.contains(it));
-            named.chain([&*key.profile]).flat_map(move |profile| {
-                let key = ProfileKey { profile: profile.to_owned(), path: key.path.clone() };
-                exclusion_names(format, &key, items.clone())
-            })
+            exclusion_names(format, key, items.copied().collect(), &named)
         });
-        excluded.names.contains(&relaxed(format, &change.key))
+        excluded.contains(&exclusion_name(format, &change.key))
             || names.any(|name| {
-                excluded.has_pattern(&name) || prefixes(&name).any(|it| excluded.names.contains(it))
+                patterns.iter().any(|it| excludes(it, &name))
+                    || prefixes(&name).any(|it| excluded.contains(it))
             })
     };
     Ok(groups.iter().zip(changes).map(is_excluded).collect())
@@ -119,14 +170,27 @@ pub(super) fn select(
     let grouped: BTreeSet<_> = groups.iter().flat_map(|it| it.keys.iter().copied()).collect();
     let unlisted =
         || sides.iter().flat_map(|it| it.values.keys()).filter(|it| !grouped.contains(it));
-    let names = unlisted().chain(groups.iter().map(|it| &it.name)).flat_map(spellings);
+    let keys = unlisted().chain(groups.iter().map(|it| &it.name));
+    let keys: Vec<_> = keys.map(|it| (it, spellings(it))).collect();
+    let names = keys.iter().flat_map(|(_, names)| names.clone());
     let known = names.chain(changes.iter().map(|it| it.key.clone())).collect();
-    let included =
-        KeyMatcher::new(selection.keys.as_deref().unwrap_or_default(), &known, str::to_owned)?;
+    let list = selection.keys.as_deref().unwrap_or_default();
+    let (included, others) = partition(list.iter().cloned(), &known)?;
+    let others = Vec::from_iter(others.into_iter().map(|text| {
+        let paths = keys.iter().map(|(key, _)| &*key.path);
+        let matcher = KeyName::new(&text).matcher(MatchMode::Exact(source.format), paths);
+        IncludedItem { text, matcher }
+    }));
+    let unknown = others.iter().filter(|it| !keys.iter().any(|(key, names)| it.covers(key, names)));
+    let unknown: HashSet<_> = unknown.map(|it| &*it.text).collect();
+    check_known(list, |it| unknown.contains(it))?;
+    let is_named = |key: &ProfileKey| {
+        spellings(key).iter().any(|it| included.contains(it))
+            || others.iter().any(|it| it.is_name_of(key))
+    };
+    let mut conditions = unlisted().filter(|it| it.profile.is_empty() && it.is_activation());
     if let Some(key) =
-        unlisted().filter(|it| it.profile.is_empty() && it.is_activation()).find(|it| {
-            included.names.contains(&it.path) && source.values.get(it) != target.values.get(it)
-        })
+        conditions.find(|it| is_named(it) && source.values.get(it) != target.values.get(it))
     {
         return Err(PromotionObstacle::Activation(key.to_string()));
     }
@@ -139,12 +203,12 @@ pub(super) fn select(
         let is_allowed =
             (!change.is_secret || selection.include_secrets) && (!is_removal || selection.prune);
         let is_covered = match selection.keys {
-            Some(_) => names.iter().any(|it| included.has_pattern(it)),
+            Some(_) => others.iter().any(|it| it.covers(&group.name, &names)),
             None => {
                 change.kind != KeyChangeKind::Changed && !change.risks.contains(&KeyRisk::Overrides)
             }
         };
-        let is_named = names.iter().chain([&change.key]).any(|it| included.names.contains(it));
+        let is_named = is_named(&group.name) || included.contains(&change.key);
         change.is_selected = (is_named || is_allowed && is_covered) && !is_excluded;
     }
     Ok(())

@@ -11,7 +11,9 @@ use crate::codec::shell;
 use crate::document::error::UnreadableContent;
 use crate::document::flat::FlatContent;
 use crate::document::format::DocumentFormat;
-use crate::document::key_name::{KeyName, without_indexes};
+use crate::document::key_name::{KeyMatcher, KeyName, MatchMode};
+use crate::document::key_path::without_indexes;
+use crate::document::keys::exact_path;
 use crate::document::lookup::LookupError;
 use crate::document::profiles::ProfileKey;
 use crate::document::readers;
@@ -20,7 +22,22 @@ use crate::domain::config::masking::definitions::has_secret_profile;
 use crate::domain::config::masking::view::PLACEHOLDER;
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets};
 
+/// The keys of a request, as they match in one config.
+struct SelectedKeys {
+    whole: Option<KeyMatcher>,
+    inside: Vec<KeyMatcher>,
+}
+
 impl ValueReplacement {
+    fn selected_keys(&self, flat: &FlatContent<'_>) -> SelectedKeys {
+        let mode = MatchMode::Exact(flat.tree.format);
+        let matcher = |name: &KeyName| name.matcher(mode, flat.values.iter().map(|it| &*it.path));
+        SelectedKeys {
+            whole: self.key.as_ref().map(matcher),
+            inside: self.inside.iter().map(matcher).collect(),
+        }
+    }
+
     /// Returns the words for the old text if a value of the content has it. Content without keys is
     /// one value.
     pub(super) fn describe_text_in(
@@ -44,11 +61,16 @@ impl ValueReplacement {
     }
 
     /// Returns why an occurrence is not replaced, or `None` if it is. `name` is its key as shown.
-    fn reason_to_keep(&self, occurrence: &ValueOccurrence, name: &str) -> Option<String> {
+    fn reason_to_keep(
+        &self,
+        keys: &SelectedKeys,
+        occurrence: &ValueOccurrence,
+        name: &str,
+    ) -> Option<String> {
         const PART: &str = "has the text as only a part of its value";
-        let covers = |it: &KeyName| occurrence.is_below(it);
+        let covers = |it: &KeyMatcher| it.covers(&occurrence.key);
         Some(match occurrence.form {
-            OccurrenceForm::Whole if self.key.as_ref().is_none_or(covers) => return None,
+            OccurrenceForm::Whole if keys.whole.as_ref().is_none_or(covers) => return None,
             OccurrenceForm::Whole => "has the value, but is outside the selected key".to_owned(),
             OccurrenceForm::Encoded => "has the text in an encoded form".to_owned(),
             OccurrenceForm::Repeated => format!("{PART}, more than once"),
@@ -56,7 +78,7 @@ impl ValueReplacement {
             OccurrenceForm::Delimited if !self.is_embeddable() => {
                 format!("{PART}; --inside needs a new value with only A-Za-z0-9._-")
             }
-            OccurrenceForm::Delimited if self.inside.iter().any(covers) => return None,
+            OccurrenceForm::Delimited if keys.inside.iter().any(covers) => return None,
             OccurrenceForm::Delimited if name.contains(PLACEHOLDER) => {
                 format!("{PART}; to see the key for --inside, add --reveal")
             }
@@ -77,7 +99,7 @@ impl ReplacementPage<'_> {
         format: Option<DocumentFormat>,
         version: &ContentVersion,
     ) -> Result<(), UnreadableContent> {
-        let ValueReplacement { old, new, inside, .. } = self.request;
+        let ValueReplacement { old, new, .. } = self.request;
         let tree = readers::tree(format, &version.content)?;
         let flat = FlatContent::new(&tree)?;
         let found = replace::find(&flat, old)?;
@@ -85,15 +107,20 @@ impl ReplacementPage<'_> {
             return Ok(());
         }
         self.auditor.record(self.state, key);
+        let selected = self.request.selected_keys(&flat);
         let mut keys = Vec::new();
         let mut indexes = BTreeSet::new();
         for (it, name) in found.iter().zip(self.names(key, version, &flat, &found)) {
-            if let Some(reason) = self.request.reason_to_keep(it, &name) {
+            if let Some(reason) = self.request.reason_to_keep(&selected, it, &name) {
                 self.add_unchanged(key, &format!("{name} {reason}"));
                 continue;
             }
             let is_inside = it.form != OccurrenceForm::Whole;
-            let used = inside.iter().enumerate().filter(|(_, name)| is_inside && it.is_below(name));
+            let used = selected
+                .inside
+                .iter()
+                .enumerate()
+                .filter(|(_, name)| is_inside && name.covers(&it.key));
             self.plan.used_inside.extend(used.map(|(index, _)| index));
             self.bytes += name.len() + it.key.path.len();
             indexes.insert(it.index);
@@ -156,7 +183,13 @@ impl ReplacementPage<'_> {
             let line = view.line(it.index).filter(|_| view.hidden().is_none())?;
             let is_hidden = hides_profile && !it.key.profile.is_empty();
             let profile = if is_hidden { PLACEHOLDER } else { &it.key.profile };
-            Some(ProfileKey { profile: profile.to_owned(), path: line.path.to_owned() }.to_string())
+            let value = flat.values.get(it.index)?;
+            let path = if value.path.starts_with(line.path) {
+                exact_path(flat, value, line.path.len())
+            } else {
+                line.path.to_owned()
+            };
+            Some(ProfileKey { profile: profile.to_owned(), path }.to_string())
         };
         found.iter().map(|it| name(it).unwrap_or_else(|| PLACEHOLDER.to_owned())).collect()
     }

@@ -79,6 +79,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryLis
         records: records.iter().map(|entry| to_row(entry, &origins)).collect(),
         next: next.map(|id| id.to_string()),
         revision_changes: total.filter(|total| revision.is_some() && *total > 0).map(u64::from),
+        skipped: None,
         version_at: located.transpose().map_err(|reason| bad_request(&reason.to_string()))?,
         oldest: config.and_then(|key| key_history::oldest_change(&state, key)),
         is_busy: false,
@@ -148,11 +149,7 @@ impl KeyListing {
     ) -> HistoryList {
         let timer = PageTimer::start(cancellation);
         let auditor = self.revealer.map(|actor| RevealAuditor { audit, actor });
-        let query = TouchQuery {
-            caller: &self.caller,
-            only: self.only.as_ref(),
-            auditor: auditor.as_ref(),
-        };
+        let mut query = TouchQuery::new(&self.caller, self.only.as_ref(), auditor.as_ref());
         for (row, (entry, _)) in std::mem::take(&mut list.records).into_iter().zip(entries) {
             let touched = query.compare(state, entry);
             if query.only.is_none()
@@ -165,6 +162,9 @@ impl KeyListing {
                 break;
             }
         }
+        list.skipped = query.only.map(|_| query.skipped);
+        let superseded = query.superseded(state);
+        list.records.retain(|it| !superseded.contains(&it.id));
         list
     }
 }
@@ -254,7 +254,8 @@ pub(crate) mod docs {
         .param(Param::text(
             "key",
             "List only the changes that may have touched this key or one below it, with the values. \
-             Requires namespace, and group and dataId without wildcards.",
+             If no key has this full path, its end is enough. Requires namespace, and group and \
+             dataId without wildcards.",
         ))
         .param(Param::reveal())
         .param(Param::bounded(

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate::document::format::DocumentFormat;
-use quorate::document::lookup;
+use quorate::document::lookup::{self, KeyEdit};
 use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate_core::content::ContentType;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use crate::cli::args::data::split_assignment;
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
-use crate::terminal::output::escape_control_chars;
+use crate::terminal::output::{escape_control_chars, print_error};
 
 fn format_of(name: &ResourceName, config: &CurrentConfig) -> Result<DocumentFormat> {
     ensure!(
@@ -48,14 +48,20 @@ pub(super) fn is_assignment(argument: &Path) -> bool {
 }
 
 /// The result of the assignments of `config set`.
-pub(super) struct EditedContent<'a> {
+pub(super) struct EditedContent {
     pub(super) content: String,
     /// The keys that had no value.
-    added: Vec<&'a str>,
-    changed: Vec<&'a str>,
+    added: Vec<String>,
+    changed: Vec<String>,
+    notes: Vec<String>,
 }
 
-impl EditedContent<'_> {
+impl EditedContent {
+    /// Prints the keys that are not quite the given ones.
+    pub(super) fn print_notes(&self) {
+        self.notes.iter().for_each(|it| print_error(it));
+    }
+
     /// Returns a line for each edited key, so that a misspelled one stands out as added.
     pub(super) fn summary(&self, is_rollout: bool) -> String {
         let verbs = if is_rollout {
@@ -72,28 +78,39 @@ impl EditedContent<'_> {
 }
 
 /// Returns the content of `config` after the `assignments`.
-pub(super) fn set<'a>(
+pub(super) fn set(
     name: &ResourceName,
     config: &CurrentConfig,
-    assignments: &'a [String],
-) -> Result<EditedContent<'a>> {
+    assignments: &[String],
+) -> Result<EditedContent> {
     let missing =
         || format!("configuration {name} not found: create it with `quorate config publish`");
     let content = config.content().with_context(missing)?.to_owned();
-    let mut edited = EditedContent { content, added: Vec::new(), changed: Vec::new() };
+    let mut edited =
+        EditedContent { content, added: Vec::new(), changed: Vec::new(), notes: Vec::new() };
     let format = format_of(name, config)?;
     for (number, assignment) in (1..).zip(assignments) {
         // The argument is not quoted in the error, because it may be part of a password.
         let (key, value) = split_assignment(assignment).with_context(|| {
             format!("assignment {number} is not PATH=VALUE; quote a value that has spaces")
         })?;
-        let content = lookup::set(format, &edited.content, key, value)
-            .with_context(|| format!("cannot set key {key:?} of {name}"))?;
+        let KeyEdit { text: content, key: written, is_respelled, lookalike } =
+            lookup::set(format, &edited.content, key, value)
+                .with_context(|| format!("cannot set key {key:?} of {name}"))?;
+        edited
+            .notes
+            .extend(is_respelled.then(|| format!("note: {name} spells {key:?} as {written:?}")));
+        edited.notes.extend(lookalike.map(|existing| {
+            format!(
+                "warning: {name}: the new key {written:?} differs from the existing {existing:?} only in \
+                 case or separators, so an application may ignore one of them or reject the file"
+            )
+        }));
         if content != edited.content {
             let had_value =
                 lookup::get(format, &edited.content, key).is_ok_and(|it| it.is_string());
             let keys = if had_value { &mut edited.changed } else { &mut edited.added };
-            keys.push(key);
+            keys.push(written);
             edited.content = content;
         }
     }

@@ -111,6 +111,9 @@ impl PublishArgs {
             current = ctx.fetch_latest(&name).await?;
         }
         let mut plan = plan(&current)?;
+        let edited =
+            whole.is_none().then(|| keys::set(&name, &current, assignments)).transpose()?;
+        edited.iter().for_each(keys::EditedContent::print_notes);
         let mut diff = String::new();
         if let Some(change) = plan.changes.first().and_then(ConfigChange::as_publish) {
             if current.content().is_none() {
@@ -133,8 +136,7 @@ impl PublishArgs {
         let submitted = submit(ctx, &mut plan, submission).await?;
         seen_namespaces::note(&name.namespace);
         let mut output = report(ctx, &name, &plan.changes, submitted, &diff).await?;
-        if whole.is_none() && !dry_run && output.is_success && !ctx.is_json {
-            let edited = keys::set(&name, &current, assignments)?;
+        if let Some(edited) = edited.filter(|_| !dry_run && output.is_success && !ctx.is_json) {
             output.text.insert_str(0, &edited.summary(is_rollout));
         }
         Ok(output)

@@ -43,6 +43,29 @@ fn exclusion_covers_every_profile_and_spelling() {
 }
 
 #[test]
+fn keys_are_selected_as_set_matches_them() {
+    let text = |v| {
+        format!(
+            "my-db.max-size: {v}\nt: {{'[t1]': {v}, '[t-1]': {v}}}\n---\n{PROFILE}: a | b\nt.x: {v}\n"
+        )
+    };
+    let selected = |plan: PromotionPlan| {
+        let keys = plan.changes.into_iter().filter(|it| it.is_selected).map(|it| it.key);
+        Vec::from_iter(keys).join(" ")
+    };
+    for (keys, expected) in [
+        ("myDb.maxSize", "my-db.max-size"),
+        ("my_db t[t1]", "my-db.max-size t.[t1]"),
+        ("t@a|b", "t.x@a | b"),
+        ("t.x@a", ""),
+        ("MY-DB", ""),
+    ] {
+        assert_eq!(selected(plan(Yaml, &text(1), &text(9), keys)), expected, "{keys}");
+    }
+    assert_eq!(selected(plan_all(Yaml, &text(1), &text(9), "t[t1] t.x@a myDb")), "t.[t-1]");
+}
+
+#[test]
 fn keys_of_target_stay_in_their_profile() {
     for (format, source, target, expected) in [
         (Yaml, "@: staging\na: 1\n", "@: prod\na: 9\n", "@: prod\na: 1\n"),

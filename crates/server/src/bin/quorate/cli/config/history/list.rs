@@ -5,7 +5,7 @@ use quorate::api::native_types::config::{HistoryList, HistoryRollout, HistoryRow
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
 use quorate::domain::config::key_history::{
-    OldestChange, TouchKind, TouchedKey, TouchedKeys, UnknownKeys,
+    OldestChange, SkippedChanges, TouchKind, TouchedKey, TouchedKeys, UnknownKeys,
 };
 
 use super::config_of;
@@ -35,7 +35,7 @@ pub(in crate::cli::config) async fn changes(
         (None, None) => ctx.namespace_query(),
     };
     let deleted = if only_deleted { "removed=true&" } else { "" };
-    let (RowList { rows, is_truncated }, oldest) =
+    let FetchedHistory { list: RowList { rows, is_truncated }, oldest, .. } =
         fetch(ctx, &format!("{filter}{deleted}keys=true"), limit).await?;
     if let Some(oldest) = oldest.filter(|it| !it.is_creation && !is_truncated) {
         note_start(oldest);
@@ -78,17 +78,14 @@ pub(in crate::cli::config) async fn values(
 ) -> Result<String> {
     ensure!(!key.trim().is_empty(), "--key needs the name of a key, such as db.url");
     let query = format!("{}&key={}", name.query("dataId"), encoded(key));
-    let (RowList { rows, is_truncated }, oldest) = fetch(ctx, &query, limit).await?;
+    let FetchedHistory { list: RowList { rows, is_truncated }, oldest, skipped } =
+        fetch(ctx, &query, limit).await?;
     ensure!(
         rows.iter().all(|it| it.touched.is_some()),
         "the server does not list the history by key: upgrade it, or omit --key"
     );
     let Some(oldest) = oldest else { bail!(name.not_found("history of configuration")) };
-    if rows.is_empty() {
-        print_error(&format!(
-            "note: no retained change of {name} touched a key with the full path {key:?}"
-        ));
-    }
+    note_gaps(name, key, skipped, rows.is_empty());
     note_start(oldest);
     Ok(ctx.format_rows(&rows, |rows| {
         let mut lines =
@@ -98,16 +95,50 @@ pub(in crate::cli::config) async fn values(
     }))
 }
 
-async fn fetch(
-    ctx: &CommandContext,
-    query: &str,
-    limit: usize,
-) -> Result<(RowList<HistoryRow>, Option<OldestChange>)> {
+/// Says which changes were not compared. Only if there are none, no rows mean no change.
+fn note_gaps(name: &ResourceName, key: &str, skipped: Option<SkippedChanges>, is_empty: bool) {
+    let note = match skipped {
+        Some(SkippedChanges { without_keys: count @ 1.., .. }) => format!(
+            "{} not compared, because {name} has no keys in those versions: its type or extension \
+             must be yaml, properties, json or toml",
+            pluralize(count, "change")
+        ),
+        _ if !is_empty => return,
+        Some(SkippedChanges { gray: 0, .. }) => {
+            format!(
+                "no retained change of {name} touched a visible key that is or ends with {key:?}"
+            )
+        }
+        Some(SkippedChanges { gray, .. }) => format!(
+            "{} of gray releases not compared; no other change of {name} touched {key:?}",
+            pluralize(gray, "change")
+        ),
+        None => format!(
+            "the server lists no change of {key:?} in {name}, but does not report whether it \
+             compared every version"
+        ),
+    };
+    print_error(&format!("note: {note}"));
+}
+
+struct FetchedHistory {
+    list: RowList<HistoryRow>,
+    oldest: Option<OldestChange>,
+    /// The sum for all pages, or `None` if one does not report it.
+    skipped: Option<SkippedChanges>,
+}
+
+async fn fetch(ctx: &CommandContext, query: &str, limit: usize) -> Result<FetchedHistory> {
     let path = format!("/quorate/v1/history?{query}&reveal={}&", ctx.is_revealed);
     let mut oldest = None;
     let mut uncompared = 0;
+    let mut skipped = Some(SkippedChanges::default());
     let inspect = |page: &HistoryList<Received<HistoryRow>>| {
         oldest = page.oldest;
+        skipped = skipped.zip(page.skipped).map(|(sum, it)| SkippedChanges {
+            without_keys: sum.without_keys + it.without_keys,
+            gray: sum.gray + it.gray,
+        });
         uncompared += if page.is_busy { page.records.len() } else { 0 };
     };
     let list = ctx.inspected_rows::<HistoryRow>(&path, limit, None, inspect).await?;
@@ -125,7 +156,7 @@ async fn fetch(
             "note: the keys of {changes} are unknown, because a version could not be parsed"
         ));
     }
-    Ok((list, oldest))
+    Ok(FetchedHistory { list, oldest, skipped })
 }
 
 fn note_start(OldestChange { revision, time, is_creation }: OldestChange) {

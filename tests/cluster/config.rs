@@ -1,5 +1,6 @@
 //! Tests of configuration history, restores, listeners and long polls.
 
+mod by_key;
 mod compare_and_set;
 mod gitops;
 mod gray_delivery;

@@ -15,6 +15,9 @@ mod gitops;
 #[path = "../harness/harness.rs"]
 mod harness;
 mod java_properties;
+#[path = "../cluster/config/by_key/files.rs"]
+#[expect(dead_code, reason = "the cluster tests use the rest")]
+mod key_files;
 mod kubernetes;
 mod ldap;
 mod load_balancers;

@@ -1,6 +1,8 @@
 //! Compares Quorate with Spring Boot on generated YAML and properties: the values in each profile,
 //! the effect of promotions, and the masked diff's claim that only the formatting changed.
 
+mod keys;
+
 use quorate::document::format::DocumentFormat::{self, Properties, Yaml};
 use quorate::document::lookup;
 use quorate::domain::config::masking::view::SecretComparison;

@@ -4,6 +4,7 @@ mod data_keys;
 mod gray;
 mod guesses;
 mod health_checks;
+mod key_names;
 mod keys;
 mod notes;
 mod rollback;

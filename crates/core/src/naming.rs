@@ -14,3 +14,4 @@ pub use self::change::{ChangeCause, ChangeEffect};
 pub use self::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 pub use self::key::{ClientId, DEFAULT_CLUSTER, ServiceKey};
 pub use self::registry::Registry;
+pub use self::registry::previous_connection::RegistryTime;

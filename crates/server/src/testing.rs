@@ -3,14 +3,18 @@
 
 /// The server's decisions about ephemeral instances and their clients, for the simulation.
 pub mod discovery {
-    use quorate_core::naming::{ClientId, Instance, ServiceKey};
+    use quorate_core::naming::{ClientId, Instance, InstanceAddress, RegistryTime, ServiceKey};
     use quorate_raft::node::Node;
 
-    pub use crate::api::grpc::disconnect::ClosedConnection;
+    pub use crate::api::grpc::disconnect::{
+        ClosedConnection, DETECTION_TIMEOUT, IDLE, RESET_TIMEOUT,
+    };
     pub use crate::api::grpc::failover::{GrpcFailover, TrackedConnection};
+    pub use crate::api::grpc::overload::{RejectionFormat, THROTTLE, naming_rejection};
     pub use crate::api::http_failover::HttpFailover;
     use crate::auth::{Allowed, Write};
-    use crate::domain::discovery::instances;
+    use crate::domain::discovery::connection_instances;
+    use crate::domain::discovery::instances::{self, RegistrationKind};
 
     /// Returns a key of the simulation, whose nodes have no access control.
     fn allowed(service: &ServiceKey) -> Allowed<Write, ServiceKey> {
@@ -19,7 +23,26 @@ pub mod discovery {
 
     /// Registers an instance, and returns whether the node accepted it.
     pub fn register(node: &Node, service: &ServiceKey, client: &ClientId, it: Instance) -> bool {
-        instances::register(node, &allowed(service), client, Box::new([it])).is_ok()
+        instances::register(
+            node,
+            &allowed(service),
+            client,
+            Box::new([it]),
+            RegistrationKind::Single,
+        )
+        .is_ok()
+    }
+
+    /// Deregisters an address on a gRPC connection that has no instance of the service.
+    pub fn deregister_previous(
+        node: &Node,
+        service: &ServiceKey,
+        client: &ClientId,
+        address: &InstanceAddress,
+        connected_at: RegistryTime,
+    ) {
+        let key = allowed(service);
+        connection_instances::deregister_previous(node, &key, client, address, connected_at);
     }
 
     /// Records a heartbeat that does not describe its instance, and returns whether it is known.

@@ -27,6 +27,8 @@ async fn hold_grpc(
         unit.spawn(async move { drop(stream.next_push("").await) });
         for body in bodies {
             let response = client.request_as(&token, kind, &body).await?;
+            let is_final = !response.is_success() && response.kind == "SubscribeServiceResponse";
+            assert!(!is_final, "the Go SDK would not repeat this subscription: {response:?}");
             ensure!(response.is_success(), "{}", response.text);
         }
         Ok(unit)

@@ -6,9 +6,9 @@ use crate::auth::fixture::{AuthCluster, admin_ok};
 use crate::harness::{GrpcClient, wait_until_eq};
 
 /// A connection that provides the service `g/s` in any namespace.
-struct Provider<'a> {
+pub(super) struct Provider<'a> {
     auth: &'a AuthCluster,
-    grpc: GrpcClient,
+    pub(super) grpc: GrpcClient,
 }
 
 fn instance(port: u16) -> Value {
@@ -16,11 +16,15 @@ fn instance(port: u16) -> Value {
 }
 
 impl<'a> Provider<'a> {
-    async fn connect(auth: &'a AuthCluster) -> Self {
-        Self { auth, grpc: GrpcClient::set_up(auth.cluster.nodes()[0].grpc()).await.unwrap() }
+    pub(super) async fn connect(auth: &'a AuthCluster) -> Self {
+        Self::connect_to(auth, 0).await
     }
 
-    async fn register_batch(&mut self, namespace: &str, ports: &[u16]) {
+    pub(super) async fn connect_to(auth: &'a AuthCluster, node: usize) -> Self {
+        Self { auth, grpc: GrpcClient::set_up(auth.cluster.nodes()[node].grpc()).await.unwrap() }
+    }
+
+    pub(super) async fn register_batch(&mut self, namespace: &str, ports: &[u16]) {
         let instances: Vec<_> = ports.iter().copied().map(instance).collect();
         let body = json!({"namespace": namespace, "groupName": "g", "serviceName": "s",
             "type": "batchRegisterInstance", "instances": instances});
@@ -30,7 +34,7 @@ impl<'a> Provider<'a> {
     }
 
     /// Sends a request for one instance in the namespace `dev`.
-    async fn send(&mut self, action: &str, port: u16) {
+    pub(super) async fn send(&mut self, action: &str, port: u16) {
         let body = json!({"namespace": "dev", "groupName": "g", "serviceName": "s",
             "type": action, "instance": instance(port)});
         let token = self.auth.token("nacos");
@@ -39,13 +43,13 @@ impl<'a> Provider<'a> {
     }
 
     /// Deregisters a port, and returns the ports that the node then serves.
-    async fn deregister(&mut self, port: u16) -> Vec<u64> {
+    pub(super) async fn deregister(&mut self, port: u16) -> Vec<u64> {
         self.send("deregisterInstance", port).await;
         served(self.auth, 0, "dev").await
     }
 }
 
-async fn served(auth: &AuthCluster, node: usize, namespace: &str) -> Vec<u64> {
+pub(super) async fn served(auth: &AuthCluster, node: usize, namespace: &str) -> Vec<u64> {
     let path = format!("/nacos/v1/ns/instance/list?namespaceId={namespace}&serviceName=g@@s");
     let headers = [("accessToken", auth.token("nacos"))];
     let response = auth.cluster.client(node).get_with(&path, &headers).await.unwrap();
@@ -97,4 +101,21 @@ async fn single_instance_is_deregistered_by_any_address() {
     assert!(provider.deregister(9).await.is_empty());
     provider.register_batch("dev", &[1]).await;
     assert!(provider.deregister(9).await.is_empty());
+}
+
+#[tokio::test]
+async fn single_registration_replaces_batch_and_smaller_batch_deregisters() {
+    let auth = AuthCluster::start(1).await;
+    let mut provider = Provider::connect(&auth).await;
+    let counts = async || {
+        let timeline = admin_ok(&auth.cluster, &["service", "events", "dev/g/s"]).await;
+        ["replaced", "deregistered"].map(|cause| timeline.matches(cause).count())
+    };
+    provider.register_batch("dev", &[1, 2]).await;
+    provider.send("registerInstance", 1).await;
+    assert_eq!(counts().await, [1, 0]);
+    // The Java SDK deregisters part of a batch by registering the rest.
+    provider.register_batch("dev", &[1, 3]).await;
+    provider.register_batch("dev", &[1]).await;
+    assert_eq!(counts().await, [1, 1]);
 }

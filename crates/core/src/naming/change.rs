@@ -49,10 +49,10 @@ impl ChangeEffect {
 pub enum ChangeCause {
     /// The client sent a registration.
     ClientRequest,
-    /// The client deregistered the instance, or left it out of its next registration.
+    /// The client deregistered the instance, or left it out of its next batch.
     Deregistered,
-    /// The client registered one other instance instead. Release 0.4 cannot decode this cause, so it
-    /// is encoded as [`Self::Deregistered`].
+    /// A single registration of the same client displaced the instance. Release 0.4 cannot decode this
+    /// cause, so it is encoded as [`Self::Deregistered`].
     #[serde(rename(serialize = "deregistered"))]
     Replaced,
     /// The client's gRPC connection closed or timed out.

@@ -7,7 +7,8 @@
 //! and expiry, and [`orphans`] handles the records of unreachable nodes. Both leave it to a
 //! [`silence`] rule how long a client has been silent. [`journal`] records each change with its cause,
 //! and [`budget`] limits the memory. [`lost_addresses`] counts the clients that return after an outage.
-//! [`list_time`] orders the instance lists that clients receive.
+//! [`list_time`] orders the instance lists that clients receive. [`previous_connection`] deregisters what a
+//! client registered before it reconnected.
 
 mod budget;
 mod codec;
@@ -17,6 +18,7 @@ pub mod liveness;
 pub mod lost_addresses;
 pub mod node_records;
 pub mod orphans;
+pub mod previous_connection;
 mod registration;
 pub mod silence;
 mod view;

@@ -28,6 +28,7 @@ mod message_reader;
 mod naming;
 mod naming_lifecycle;
 mod outbox;
+pub(crate) mod overload;
 mod payload;
 mod push_scheduler;
 mod read_source;
@@ -59,6 +60,7 @@ use tokio_util::task::TaskTracker;
 use self::admission::{AcceptPacer, Admission, Connecting};
 use self::connection::{Connection, Setup, SetupResult};
 use self::connection_index::ConnectionIndex;
+use self::disconnect::RESET_TIMEOUT;
 use self::driver::ConnectionDriver;
 use self::failover::GrpcFailover;
 use self::fuzzy_watch::FuzzyPatterns;
@@ -74,9 +76,6 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum delay between two notifications that are sent again to the same client, so that the
 /// client can act on the first before the second arrives.
 const RENOTIFY_INTERVAL: Duration = Duration::from_millis(50);
-/// Time after which a connection that ignores a `ConnectResetRequest` is closed. The Python SDK
-/// ignores all of them, and the Go SDK those without an address.
-const RESET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a new connection to send its setup request.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for receiving a complete message, and for a client to make progress reading a response.

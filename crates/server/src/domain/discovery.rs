@@ -16,6 +16,7 @@
 pub(crate) mod activity;
 pub(crate) mod batch_update;
 pub mod checker;
+pub(crate) mod connection_instances;
 pub(crate) mod draining;
 pub(crate) mod failed_starts;
 pub(crate) mod health_check;

@@ -167,6 +167,18 @@ impl RegistryState {
         after: &[Instance],
         cause: ChangeCause,
     ) {
+        self.journal_difference(service, client, after, cause, cause);
+    }
+
+    /// Like [`Self::journal_replacement`], with a separate cause for the instances that `after` omits.
+    pub(super) fn journal_difference(
+        &mut self,
+        service: &ServiceKey,
+        client: &ClientId,
+        after: &[Instance],
+        cause: ChangeCause,
+        removal_cause: ChangeCause,
+    ) {
         if !self.journal.admits(service, cause) {
             return;
         }
@@ -191,9 +203,6 @@ impl RegistryState {
                 }
             }
         }
-        let is_replaced = after.len() == 1 && changed.values().all(|(old, _)| old.is_none());
-        let omitted = if is_replaced { ChangeCause::Replaced } else { ChangeCause::Deregistered };
-        let removal_cause = if cause == ChangeCause::ClientRequest { omitted } else { cause };
         let removed = removed
             .into_values()
             .map(|it| (it.instance_address(), ChangeEffect::Removed, removal_cause));
@@ -207,7 +216,10 @@ impl RegistryState {
         }
     }
 
-    fn registrations(&self, service: &ServiceKey) -> impl Iterator<Item = &Registration> {
+    pub(super) fn registrations(
+        &self,
+        service: &ServiceKey,
+    ) -> impl Iterator<Item = &Registration> {
         let records = self.services.get(service).into_iter().flat_map(|it| it.records.values());
         records.map(|state| &*state.record)
     }

@@ -233,12 +233,7 @@ impl RegistryState {
     ) -> Option<u64> {
         let records = &self.services.get(service)?.records;
         let orphaned = records.iter().filter(|((_, set), _)| self.is_orphaned(*set));
-        let at_address = orphaned.filter(|(_, state)| match &state.record.data {
-            RecordData::Live(instances) => {
-                instances.iter().any(|it| it.instance_address() == *address)
-            }
-            RecordData::Tombstone(_) => false,
-        });
+        let at_address = orphaned.filter(|(_, state)| state.record.has_instance_at(address));
         at_address.map(|(_, state)| state.record.timestamp).max()
     }
 }

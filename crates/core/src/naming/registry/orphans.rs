@@ -335,9 +335,15 @@ impl RegistryState {
             let is_covered = is_older(clients.get(client))
                 || instances.iter().any(|it| is_older(addresses.get(&it.instance_address())));
             if is_covered {
-                covered.push((*set, record.version));
+                covered.push((*set, Arc::clone(record)));
             }
         }
-        covered.into_iter().for_each(|(set, version)| self.drop_orphan(set, version));
+        // Every node drops these records, but only the one that received the request reports it.
+        for (_, record) in &covered {
+            if self.is_deregistered_after_reconnect(record, Some(self.local_set)) {
+                self.journal_replacement(service, &record.client, &[], ChangeCause::Deregistered);
+            }
+        }
+        covered.into_iter().for_each(|(set, record)| self.drop_orphan(set, record.version));
     }
 }

@@ -19,6 +19,29 @@ impl Registry {
         instances: Box<[Instance]>,
         now: Instant,
     ) -> bool {
+        self.replace(service, client, instances, ChangeCause::Replaced, now)
+    }
+
+    /// Like [`Registry::register`], but the instances that the batch omits count as deregistered. The
+    /// Java SDK deregisters part of a batch in this way.
+    pub fn register_batch(
+        &self,
+        service: &ServiceKey,
+        client: &ClientId,
+        instances: Box<[Instance]>,
+        now: Instant,
+    ) -> bool {
+        self.replace(service, client, instances, ChangeCause::Deregistered, now)
+    }
+
+    fn replace(
+        &self,
+        service: &ServiceKey,
+        client: &ClientId,
+        instances: Box<[Instance]>,
+        removal_cause: ChangeCause,
+        now: Instant,
+    ) -> bool {
         self.write(|state| {
             let local = state.newest(service, client).filter(|(set, _)| *set == state.local_set);
             let before = match local {
@@ -35,7 +58,8 @@ impl Registry {
                 return false;
             }
             if before.is_none_or(|(_, is_identical)| !is_identical) {
-                state.journal_replacement(service, client, &instances, ChangeCause::ClientRequest);
+                let cause = ChangeCause::ClientRequest;
+                state.journal_difference(service, client, &instances, cause, removal_cause);
             }
             let timestamp = state.timestamp();
             state.write_own(service, client, RecordData::Live(instances.into()), timestamp, now);
@@ -85,12 +109,7 @@ impl Registry {
                 return false;
             }
             state.write_own(service, client, RecordData::Live(rest.into()), timestamp, now);
-            // The client's previous connection, on a failed node, may still list the address. Only
-            // a tombstone overrides that, and it needs its own ID because a client has one record.
-            if removed.iter().any(|it| state.orphan_timestamp_at(service, it).is_some()) {
-                let id = ClientId::for_connection(&format!("{}#removed", client.as_str()));
-                state.write_own(service, &id, RecordData::Tombstone(removed), timestamp, now);
-            }
+            state.cover_batch_members(service, client, removed, timestamp, now);
             true
         })
     }
@@ -98,9 +117,11 @@ impl Registry {
     /// Removes a client's instances by writing a tombstone. If this node knows no live record
     /// of the client, the tombstone covers `address`, the instance address in the request. That
     /// removes a registration that a failed node left behind, or that this node has not received
-    /// from an unreachable one. Returns `None` if there was nothing to remove.
+    /// from an unreachable one, unless it is part of a batch. Returns `None` if there was nothing to
+    /// remove.
     ///
-    /// `cause` is `None` for a client that has moved, which the journal omits.
+    /// `cause` is `None` for a client that has moved. The journal omits that, unless the client has
+    /// deregistered on its new connection.
     pub fn remove(
         &self,
         service: &ServiceKey,
@@ -111,12 +132,16 @@ impl Registry {
     ) -> Option<RecordVersion> {
         self.write(|state| {
             let newest = state.newest(service, client).map(|(_, record)| record);
+            let is_deregistered = |it| state.is_deregistered_after_reconnect(it, None);
+            let cause = cause.or_else(|| {
+                newest.is_some_and(is_deregistered).then_some(ChangeCause::Deregistered)
+            });
             let (addresses, timestamp): (Box<[InstanceAddress]>, u64) = match newest {
                 Some(Registration { data: RecordData::Live(existing), timestamp, .. }) => {
                     (existing.iter().map(Instance::instance_address).collect(), *timestamp)
                 }
                 _ => {
-                    let address = address?;
+                    let address = address.filter(|it| !state.is_in_batch(service, it))?;
                     let timestamp = match state.orphan_timestamp_at(service, address) {
                         Some(timestamp) => {
                             if let Some(cause) = cause {

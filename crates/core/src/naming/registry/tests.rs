@@ -5,6 +5,7 @@ mod convergence;
 mod journal;
 mod list_time;
 mod partitions;
+mod previous_connection;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -17,6 +17,7 @@ use crate::domain::ai::agent::query::{self, CardQuery};
 use crate::domain::ai::agent::release::{self, AgentRelease, AgentReleaseMode};
 use crate::domain::ai::changes::{AiWrite, PolicyPath};
 use crate::domain::ai::documents;
+use crate::domain::discovery::instances::RegistrationKind;
 
 const REGISTER: &str = "registerEndpoint";
 const DEREGISTER: &str = "deregisterEndpoint";
@@ -108,7 +109,10 @@ pub(super) async fn endpoint(context: RequestContext<'_>, fields: &JsonFields) -
         let AgentInstances { service, instances } = endpoint::to_instances(&name, &[sent])?;
         let kind = required(fields, "type")?;
         match kind.as_str() {
-            REGISTER => register_endpoints(context, &name, service, instances).await?,
+            REGISTER => {
+                register_endpoints(context, &name, service, instances, RegistrationKind::Single)
+                    .await?
+            }
             DEREGISTER => {
                 let named = instances.first().ok_or_else(|| missing("endpoint"))?;
                 let address = named.instance_address();
@@ -137,7 +141,7 @@ pub(super) async fn batch_endpoints(
         })?;
         let sent = sent.iter().map(read_endpoint).collect::<Result<Vec<_>, _>>()?;
         let AgentInstances { service, instances } = endpoint::to_instances(&name, &sent)?;
-        register_endpoints(context, &name, service, instances).await
+        register_endpoints(context, &name, service, instances, RegistrationKind::Batch).await
     };
     output(result.await, |object, ()| object.text("type", REGISTER_BATCH))
 }

@@ -13,6 +13,7 @@ use crate::api::params::NAMESPACE;
 use crate::auth::{AiName, Allowed, Write};
 use crate::codec::lenient_json::JsonFields;
 use crate::domain::ai::error::AiError;
+use crate::domain::discovery::instances::RegistrationKind;
 
 impl From<AiError> for GrpcError {
     fn from(error: AiError) -> Self {
@@ -66,10 +67,11 @@ pub(super) async fn register_endpoints(
     name: &Allowed<Write, AiName>,
     service: ServiceKey,
     instances: Box<[Instance]>,
+    kind: RegistrationKind,
 ) -> Result<(), GrpcError> {
     let RequestContext { server, connection, caller } = context;
     let service = name.authorize_service(caller, service)?;
-    naming::publish(server, connection, &service, instances.clone()).await?;
+    naming::publish(server, connection, &service, instances.clone(), kind).await?;
     let endpoints = RegisteredEndpoints { name: AiName::clone(name), service, instances };
     connection.with_services(|services| services.record_endpoints(endpoints));
     Ok(())

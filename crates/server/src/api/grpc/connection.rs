@@ -19,7 +19,7 @@ use quorate_core::capacity::{CapacityPool, Tenant};
 use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
-use quorate_core::naming::ClientId;
+use quorate_core::naming::{ClientId, RegistryTime};
 use quorate_core::subscribe::Subscriber;
 use quorate_core::watch::{ClientMd5, ListenerId, Notification, WaiterId};
 use quorate_raft::node::Node;
@@ -127,6 +127,8 @@ pub(super) struct Connection {
     /// notification dispatcher takes this lock while it holds a shard of the watch index.
     pub(super) outbox: Mutex<Outbox>,
     pub(super) opened_at: Instant,
+    /// The same moment in the order of registrations.
+    pub(super) connected_at: RegistryTime,
     close_reason: OnceLock<CloseReason>,
     /// The ID of the first history entry that the listener repair has yet to check.
     pub(super) next_hint: AtomicU64,
@@ -175,6 +177,7 @@ impl Connection {
             services: Mutex::new(Some(ConnectionServices::default())),
             outbox: Mutex::default(),
             opened_at: Instant::now(),
+            connected_at: app.node.naming().time(),
             close_reason: OnceLock::new(),
             next_hint: AtomicU64::new(0),
             active_ms: AtomicU64::new(0),

@@ -1,10 +1,17 @@
-//! Distinguishes a client that has left from one that is moving to another connection.
+//! Decides when a client has left, and distinguishes that from a move to another connection.
 
 use std::time::Duration;
 
 use quorate_raft::ephemeral::grace::Disconnect;
 use quorate_raft::node::Node;
 
+/// Time after which a connection that ignores a `ConnectResetRequest` is closed. The Python SDK
+/// ignores all of them, and the Go SDK those without an address.
+pub const RESET_TIMEOUT: Duration = Duration::from_secs(3);
+/// Idle time after which a liveness check (`ClientDetectionRequest`) is sent.
+pub const IDLE: Duration = Duration::from_secs(20);
+/// Timeout for the response to a liveness check.
+pub const DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The Go and Java SDKs reconnect twice if both their stream and their health check fail. They close
 /// the first new connection within this time, which allows for one connect timeout.
 const SECOND_RECONNECT_AGE: Duration = Duration::from_secs(4);

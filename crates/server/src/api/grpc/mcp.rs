@@ -15,6 +15,7 @@ use crate::domain::ai::instances;
 use crate::domain::ai::mcp::query;
 use crate::domain::ai::mcp::save::{SaveMode, save};
 use crate::domain::ai::mcp::specification::SentSpecifications;
+use crate::domain::discovery::instances::RegistrationKind;
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 
 const REGISTER: &str = "registerEndpoint";
@@ -91,7 +92,9 @@ pub(super) async fn endpoint(context: RequestContext<'_>, fields: &JsonFields) -
             REGISTER => {
                 let (version, deadline) = (version.as_deref(), app.deadline());
                 let service = query::endpoint_service(&app.ai, &name, version, deadline).await?;
-                register_endpoints(context, &name, service, Box::new([instance])).await?;
+                let endpoint = Box::new([instance]);
+                register_endpoints(context, &name, service, endpoint, RegistrationKind::Single)
+                    .await?;
             }
             DEREGISTER => {
                 let address = instance.instance_address();

@@ -15,15 +15,16 @@ use super::Server;
 use super::connection::Connection;
 use super::connection_services::ConnectionServices;
 use super::handler_context::{HandlerOutput, RequestContext};
+use super::overload::OVER_THRESHOLD;
 use super::payload::{GrpcError, JsonObject, truncate};
 use super::read_source;
 use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
-use crate::domain::discovery::instances::{self, StaleOverrides};
+use crate::domain::discovery::instances::{self, RegistrationKind, StaleOverrides};
 use crate::domain::discovery::service_info::ListFormat;
 use crate::domain::discovery::subscribe::Subscriber;
-use crate::domain::discovery::{NamingError, draining, services};
+use crate::domain::discovery::{NamingError, connection_instances, draining, services};
 
 /// Maximum number of instances in a batch registration.
 const MAX_BATCH_INSTANCES: usize = 10_000;
@@ -74,7 +75,9 @@ impl From<NamingError> for GrpcError {
     fn from(error: NamingError) -> Self {
         match error {
             // Nacos's code for an exceeded threshold.
-            NamingError::Rejected { status, text, .. } if status == 429 => Self::new(503, text),
+            NamingError::Rejected { status, text, .. } if status == 429 => {
+                Self::new(OVER_THRESHOLD, text)
+            }
             NamingError::Rejected { text, .. } => exception(text),
             NamingError::Failed(failure) => {
                 Self::new(500, failure.client_message().unwrap_or_else(|| failure.to_string()))
@@ -156,7 +159,8 @@ pub(super) async fn handle_instance(
         match &*kind {
             REGISTER => {
                 instances::check(&instance)?;
-                publish(server, connection, &key, Box::new([instance])).await
+                publish(server, connection, &key, Box::new([instance]), RegistrationKind::Single)
+                    .await
             }
             DEREGISTER => deregister(server, connection, &key, &instance.instance_address()).await,
             other => Err(exception(format!("Unsupported request type {other}"))),
@@ -166,8 +170,8 @@ pub(super) async fn handle_instance(
 }
 
 /// Deregisters an instance. If the connection has registered no instance of the service, this
-/// deregisters a persistent instance at the address instead. Clients treat instances as ephemeral
-/// by default, so they send this request for persistent instances too.
+/// deregisters the previous connection's or a persistent instance at the address. Clients treat
+/// instances as ephemeral by default, so they send this request for persistent instances too.
 async fn deregister(
     server: &Server,
     connection: &Connection,
@@ -179,8 +183,8 @@ async fn deregister(
     let withdrawn = connection.with_services(|services| {
         let overrides = withdraw(server, connection, services, key, address);
         if overrides.is_none() {
-            // The client's previous connection may have left the instance on a failed node.
-            instances::deregister(node, key, &connection.client, Some(address), Some(cause));
+            let Connection { client, connected_at, .. } = connection;
+            connection_instances::deregister_previous(node, key, client, address, *connected_at);
         }
         overrides
     });
@@ -213,7 +217,7 @@ pub(super) fn withdraw(
     let overrides = StaleOverrides::dropped_by(node, key, client, &[]);
     if !services.batches.contains(&**key) {
         instances::deregister(node, key, client, Some(address), Some(ChangeCause::Deregistered));
-    } else if instances::deregister_from_batch(node, key, client, address) {
+    } else if connection_instances::deregister_from_batch(node, key, client, address) {
         return Some(overrides);
     }
     services.published.remove(&**key);
@@ -229,6 +233,7 @@ pub(super) async fn publish(
     connection: &Arc<Connection>,
     key: &Allowed<Write, ServiceKey>,
     published: Box<[Instance]>,
+    kind: RegistrationKind,
 ) -> Result<(), GrpcError> {
     let (node, deadline) = (&server.app.node, server.app.deadline());
     draining::before_registration(node, key, Some(&connection.client), &published, deadline).await;
@@ -237,7 +242,7 @@ pub(super) async fn publish(
         // The Java SDK deregisters a batch by registering the rest of it.
         let is_empty = published.is_empty();
         let is_batch = published.len() > 1;
-        let is_recorded = instances::register(node, key, &connection.client, published)?;
+        let is_recorded = instances::register(node, key, &connection.client, published, kind)?;
         if is_batch {
             services.batches.insert(ServiceKey::clone(key));
         } else {
@@ -278,7 +283,7 @@ pub(super) async fn handle_batch(
             )));
         }
         let instances: Vec<Instance> = sent.into_iter().collect::<Result<_, _>>()?;
-        publish(server, connection, &key, instances.into()).await
+        publish(server, connection, &key, instances.into(), RegistrationKind::Batch).await
     };
     Ok(output(result.await, |object| object.text("type", &kind)))
 }
@@ -347,7 +352,7 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
             naming
                 .subscriptions
                 .subscribe(&key, subscriber, listener)
-                .map_err(|reason| GrpcError::new(503, reason.to_string()))?;
+                .map_err(|reason| GrpcError::new(OVER_THRESHOLD, reason.to_string()))?;
             if services.subscribed.insert(ServiceKey::clone(&key), filter.clone()).is_none() {
                 services.fresh.push((Instant::now(), ServiceKey::clone(&key)));
             }
@@ -419,7 +424,7 @@ pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> Ha
         let shown: Vec<_> = names.iter().skip(first).take(size).collect();
         (names.len(), serde_json::to_vec(&shown).unwrap_or_default())
     });
-    let listed = listed.await.map_err(|reason| GrpcError::new(503, reason.to_string()));
+    let listed = listed.await.map_err(|reason| GrpcError::new(OVER_THRESHOLD, reason.to_string()));
     Ok(match listed {
         Ok((count, shown)) => output(Ok(()), |object| {
             object.number("count", count as u64).raw("serviceNames", &shown)

@@ -28,15 +28,12 @@ pub(super) use self::notification::{PushSource, TENANT_ABSENT, TENANT_NAMED};
 use self::notification::{config_notification, render};
 use self::topic::{Module, Topic};
 
+use super::disconnect::{DETECTION_TIMEOUT, IDLE};
 use super::http2::Message;
 use super::payload::{JsonObject, push};
 
 /// Timeout for the acknowledgment of a notification.
 const ACK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the response to a liveness check (`ClientDetectionRequest`).
-const DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Idle time after which a liveness check is sent.
-const IDLE: Duration = Duration::from_secs(20);
 /// Delay of the first retry. Each further retry waits this much longer.
 const RETRY_STEP: Duration = Duration::from_secs(2);
 /// Time for a client to fetch a notified config before it is notified again. It doubles each time.

@@ -4,7 +4,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+
+use tokio::time::sleep;
 
 use super::ai::AiRequestKind;
 use super::config::{self, ConfigQuery};
@@ -12,6 +13,7 @@ use super::connection::Connection;
 use super::handler_context::{HandlerOutput, RequestContext};
 use super::http2::Message;
 use super::outbox::topic::Module;
+use super::overload::{OVER_THRESHOLD, RejectionFormat, THROTTLE, naming_rejection};
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{Server, ai_support, fuzzy_watch, lock, naming, requested_keys};
 use crate::api::client_connections;
@@ -22,10 +24,6 @@ use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::applications::model::report::ChannelKind;
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
-
-/// Delay of overload responses, which keeps clients from retrying in a tight loop.
-const THROTTLE: Duration = Duration::from_secs(1);
-const OVER_THRESHOLD: u64 = 503;
 
 /// The supported unary request types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +83,27 @@ impl RequestKind {
             Self::ConfigFuzzyWatch | Self::ServiceList | Self::NamingFuzzyWatch => {
                 RequiredAccess::List
             }
+        }
+    }
+
+    /// Returns the format of a rejection for rate or capacity.
+    const fn rejection_format(self) -> RejectionFormat {
+        match self {
+            Self::Instance
+            | Self::Instances
+            | Self::PersistentInstance
+            | Self::Subscribe
+            | Self::ServiceQuery
+            | Self::ServiceList
+            | Self::NamingFuzzyWatch => naming_rejection(),
+            Self::Health
+            | Self::ConfigQuery
+            | Self::ConfigPublish
+            | Self::ConfigRemove
+            | Self::ConfigListen
+            | Self::ConfigFuzzyWatch
+            | Self::Lock
+            | Self::Ai(_) => RejectionFormat::Typed,
         }
     }
 
@@ -294,7 +313,8 @@ async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: u
 }
 
 fn overloaded(kind: RequestKind) -> Message {
-    let error = GrpcError::new(503, "too many large responses in flight, try again later");
+    let error =
+        GrpcError::new(OVER_THRESHOLD, "too many large responses in flight, try again later");
     if kind.required_access().is_ai() {
         return encode_response(
             kind.response(),
@@ -318,12 +338,22 @@ async fn serialize_response(
             rejection.error_response()
         }
         Ok(HandlerOutput { outcome, body }) => {
-            if outcome.as_ref().is_err_and(|rejection| rejection.error == OVER_THRESHOLD) {
-                tokio::time::sleep(THROTTLE).await;
+            let is_generic = kind.rejection_format() == RejectionFormat::Generic;
+            if let Err(rejection) = &outcome
+                && rejection.error == OVER_THRESHOLD
+            {
+                sleep(THROTTLE).await;
+                if is_generic {
+                    return rejection.clone().error_response();
+                }
             }
             let (is_success, bytes) = (outcome.is_ok(), body.own_bytes());
             let is_counted = bytes <= COUNTED_BYTES || !permit.is_empty();
             if !is_counted && !server.app.responses.try_reserve(&mut permit, bytes) {
+                if is_generic {
+                    drop(body);
+                    sleep(THROTTLE).await;
+                }
                 return overloaded(kind);
             }
             let message = encode_response(kind.response(), body.flag("success", is_success));

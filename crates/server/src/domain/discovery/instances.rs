@@ -79,6 +79,14 @@ fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
     NamingError::exception(&text)
 }
 
+/// The type of a request that registers ephemeral instances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RegistrationKind {
+    Single,
+    /// A list of any length, which deregisters the instances that it omits.
+    Batch,
+}
+
 /// Registers a client's ephemeral instances, replacing its previous ones in the service. Returns
 /// true if it had none on this node.
 pub(crate) fn register(
@@ -86,9 +94,9 @@ pub(crate) fn register(
     key: &Allowed<Write, ServiceKey>,
     client: &ClientId,
     instances: Box<[Instance]>,
+    kind: RegistrationKind,
 ) -> Result<bool, NamingError> {
-    let is_one = client.uses_heartbeats() || instances.len() == 1;
-    let verb = if is_one { "register" } else { "batch register" };
+    let verb = if instances.len() == 1 { "register" } else { "batch register" };
     check_kind(node, key, true, verb)?;
     if !node.naming().admit(node.data_limits().instance_bytes, key, client, &instances) {
         let (source, namespace) = (node.limit_source(|it| it.instance_bytes), key.namespace());
@@ -99,7 +107,11 @@ pub(crate) fn register(
         let status = StatusCode::TOO_MANY_REQUESTS;
         return Err(NamingError::Rejected { status, code: NamingCode::Server, text });
     }
-    Ok(node.naming().register(key, client, instances, Instant::now()))
+    let now = Instant::now();
+    Ok(match kind {
+        RegistrationKind::Single => node.naming().register(key, client, instances, now),
+        RegistrationKind::Batch => node.naming().register_batch(key, client, instances, now),
+    })
 }
 
 /// Deregisters a client's instances. Does nothing if it has none. `cause` is `None` if the client
@@ -112,17 +124,6 @@ pub(crate) fn deregister(
     cause: Option<ChangeCause>,
 ) {
     node.naming().remove(key, client, address, cause, Instant::now());
-}
-
-/// Deregisters the instances at an IP address and port from a connection's batch. Returns whether
-/// the connection still has instances.
-pub(crate) fn deregister_from_batch(
-    node: &Node,
-    key: &Allowed<Write, ServiceKey>,
-    client: &ClientId,
-    address: &InstanceAddress,
-) -> bool {
-    node.naming().deregister_from_batch(key, client, address, Instant::now())
 }
 
 /// Deregisters the instance at an address, even if it was just registered on another node. If no
@@ -379,7 +380,7 @@ pub(crate) fn beat(
     if result == HeartbeatResult::Unknown
         && let Some(instance) = fallback
     {
-        register(node, key, &client, Box::new([instance]))?;
+        register(node, key, &client, Box::new([instance]), RegistrationKind::Single)?;
         result = node.naming().heartbeat(key, &client, Instant::now());
     }
     let HeartbeatResult::Accepted(interval) = result else {

@@ -9,16 +9,16 @@ use crate::naming::ChangeEffect::{Healthy, Registered, Removed, Unhealthy};
 use crate::naming::{ChangeCause, ChangeEffect};
 
 impl TestCluster {
-    fn connect(&self, node: usize, id: &str, ports: &[u16]) -> ClientId {
+    pub(super) fn connect(&self, node: usize, id: &str, ports: &[u16]) -> ClientId {
         let client = ClientId::for_connection(id);
         let instances = ports.iter().copied().map(instance).collect();
-        self.nodes[node].register(&service("s"), &client, instances, self.now);
+        self.nodes[node].register_batch(&service("s"), &client, instances, self.now);
         self.pull_all();
         client
     }
 
     /// Takes the journals of all nodes.
-    fn changes(&self) -> Vec<(u16, ChangeEffect, ChangeCause)> {
+    pub(super) fn changes(&self) -> Vec<(u16, ChangeEffect, ChangeCause)> {
         let journals = self.nodes.iter().flat_map(|it| it.take_journal().services.into_values());
         let entries = journals.flat_map(|it| it.entries);
         entries.map(|it| (it.address.port, it.effect, it.cause)).collect()
@@ -89,12 +89,18 @@ async fn flapping_service_leaves_room_for_others() {
 }
 
 #[tokio::test]
-async fn single_registration_of_another_port_is_a_replacement() {
+async fn type_of_registration_decides_between_replaced_and_deregistered() {
     let cluster = TestCluster::new(1);
-    cluster.connect(0, "a", &[80, 81]);
+    let client = cluster.connect(0, "a", &[80, 81]);
+    let register = |port| {
+        cluster.nodes[0].register(&service("s"), &client, [instance(port)].into(), cluster.now)
+    };
     assert_eq!(cluster.changes().len(), 2);
     cluster.connect(0, "a", &[80]);
     assert_eq!(cluster.changes(), [(81, Removed, Deregistered)]);
-    cluster.connect(0, "a", &[82]);
+    register(82);
     assert_eq!(cluster.changes(), [(80, Removed, Replaced), (82, Registered, ClientRequest)]);
+    cluster.connect(0, "a", &[82, 83]);
+    register(82);
+    assert_eq!(cluster.changes(), [(83, Registered, ClientRequest), (83, Removed, Replaced)]);
 }

@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::service::{InstanceRow, InstancesUpdated, ServiceRow};
 use quorate::codec::form::encoded;
 use quorate_core::naming::DEFAULT_CLUSTER;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::args::{RegisterArgs, ServiceCommand, ServiceListArgs};
@@ -39,6 +40,8 @@ const PATH: &str = "/quorate/v1/services";
 const NACOS_SERVICE: &str = "/v3/console/ns/service";
 /// The path of Nacos's instance route, which is served only below the context path.
 const NACOS_INSTANCE: &str = "/v3/admin/ns/instance";
+/// The route, also below the context path, that lists a service's instances with their clients.
+const NACOS_PUBLISHERS: &str = "/v3/admin/ns/client/service/publisher/list";
 
 impl ApiCommand for ServiceCommand {
     type Output = CommandOutput;
@@ -180,12 +183,54 @@ async fn register(ctx: &CommandContext, args: RegisterArgs) -> Result<String> {
     ))
 }
 
-/// Returns the body of a response from [`NACOS_INSTANCE`].
+/// Returns the body of a response from a route below the context path.
 fn instance_result(response: &ApiResponse) -> Result<Value> {
     if response.status == 404 {
         bail!("route not found. Set --context-path to the server's context_path");
     }
     Ok(parse_response(response)?)
+}
+
+/// One row of [`NACOS_PUBLISHERS`].
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PublishedInstance {
+    client_id: String,
+    ip: String,
+    port: u16,
+    cluster_name: String,
+}
+
+/// Fails if a client has registered one of the instances together with others. Nacos's route keeps
+/// such an instance, but reports success.
+async fn reject_batch_members(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    instances: &[InstanceRow],
+    context_path: &str,
+) -> Result<()> {
+    let path = format!("{context_path}{NACOS_PUBLISHERS}?{}", name.v3_query("serviceName"));
+    let mut body = instance_result(&ctx.server.get(&path).await?)
+        .with_context(|| format!("cannot list the clients of service {name}"))?;
+    let published: Vec<PublishedInstance> =
+        serde_json::from_value(body.get_mut("data").map(Value::take).unwrap_or_default())?;
+    for instance in instances {
+        let is_it = |it: &&PublishedInstance| {
+            it.ip == instance.ip && it.port == instance.port && it.cluster_name == instance.cluster
+        };
+        for owner in published.iter().filter(is_it) {
+            let count = published.iter().filter(|it| it.client_id == owner.client_id).count();
+            if count > 1 {
+                bail!(
+                    "cannot deregister {} from service {name}: it is one of a batch of {count} \
+                     instances, which only their client can deregister. Nothing was deregistered. \
+                     To stop traffic to it, use `quorate service disable`",
+                    address(instance)
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn deregister(
@@ -195,6 +240,9 @@ async fn deregister(
     context_path: &str,
 ) -> Result<String> {
     let instances = find(ctx, name, addresses).await?;
+    if instances.iter().any(|instance| instance.is_ephemeral) {
+        reject_batch_members(ctx, name, &instances, context_path).await?;
+    }
     for (done, instance) in instances.iter().enumerate() {
         let (ip, cluster) = (encoded(&instance.ip), encoded(&instance.cluster));
         let (port, ephemeral) = (instance.port, instance.is_ephemeral);

@@ -59,7 +59,8 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiErr
         record_sender(request, &key, (&instance.ip, instance.port), ChangeCause::ClientRequest);
         let (sent, deadline) = ([instance], request.app.deadline());
         draining::before_registration(node, &key, Some(&client), &sent, deadline).await;
-        instances::register(node, &key, &client, Box::new(sent))?;
+        let kind = instances::RegistrationKind::Single;
+        instances::register(node, &key, &client, Box::new(sent), kind)?;
     } else {
         let cause = cause(request, ChangeCause::ClientRequest);
         request.note_operator(&key);

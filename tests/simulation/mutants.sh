@@ -23,6 +23,8 @@ test_for() {
     names-not-synced) echo restart_syncs_directory_after_kill_during_rename ;;
     no-hand-over-when-full) echo leader_transfers_leadership_when_disk_is_full ;;
     no-relay) echo instances_stay_listed_while_one_link_is_broken ;;
+    previous-connection-ignored) echo deregistration_after_move_removes_instance ;;
+    rejection-is-final) echo go_client_registers_again_after_rejection ;;
     truncation-not-synced) echo log_truncation_survives_power_loss_after_snapshot_install ;;
     *) echo "$RANDOM_SEEDS" ;;
   esac

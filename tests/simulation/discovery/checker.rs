@@ -52,11 +52,17 @@ impl Checker {
         }
     }
 
-    pub(super) fn add(&mut self, Provider { port, sdk, servers, .. }: &Provider) {
+    /// Adds a provider that starts, possibly at the address of one that has exited.
+    pub(super) fn add(&mut self, provider: &Provider) {
+        let Provider { port, sdk, servers, .. } = provider;
+        if self.providers.contains_key(port) {
+            self.check();
+        }
+        let predecessor = self.providers.remove(port).map(|it| it.stays_gone.for_successor());
         let provider = CheckedProvider {
             description: format!("i{port} ({sdk:?} with {servers:?})"),
-            stays_listed: Some(StaysListed::new(self.facts.nodes.len())),
-            stays_gone: StaysGone::new(*sdk, self.held_back_percent),
+            stays_listed: Some(StaysListed::new(provider, self.facts.nodes.len())),
+            stays_gone: predecessor.unwrap_or_else(|| StaysGone::new(*sdk, self.held_back_percent)),
             has_registered: false,
         };
         trace!(self.network.world, "{} starts", provider.description);
@@ -109,7 +115,8 @@ impl Checker {
                     self.last_return = self.last_return.max(Some(time));
                 }
                 provider.stays_gone.record(time, event, facts);
-                provider.stays_listed.take_if(|_| event == ClientEvent::Exited);
+                let has_stopped = matches!(event, ClientEvent::Stopping | ClientEvent::Exited);
+                provider.stays_listed.take_if(|_| has_stopped);
                 provider.stays_listed.iter_mut().for_each(|it| it.record(time, event, facts));
             }
         }

@@ -37,10 +37,16 @@ pub(super) enum SocketError {
 }
 
 #[derive(Debug, Clone, Default)]
-struct NodeAccess {
+pub(super) struct NodeAccess {
     frontend: Option<Arc<Frontend>>,
-    /// The number of faults that hide the host from the clients.
-    vanished: i32,
+    /// The number of faults that hide the host from the clients and the readiness probe.
+    pub(super) vanished: i32,
+    /// The number of faults that hide it only from the clients.
+    pub(super) blocked: i32,
+    /// The number of faults that make the node reject naming requests.
+    pub(super) overloads: i32,
+    /// Whether the process is shutting down, or is being removed from the cluster.
+    pub(super) is_leaving: bool,
     is_endpoint: bool,
 }
 
@@ -61,21 +67,37 @@ impl ClientNetwork {
 
     /// Opens the client ports of a node that has started.
     pub(super) fn listen(&self, frontend: Arc<Frontend>) {
-        let node = frontend.node;
-        self.nodes.lock()[node].frontend = Some(frontend);
+        self.change_access(frontend.node, |it| {
+            it.frontend = Some(frontend);
+            it.is_leaving = false;
+        });
     }
 
-    pub(super) fn add_vanished(&self, node: usize, by: i32) {
-        self.nodes.lock()[node].vanished += by;
+    pub(super) fn change_access(&self, node: usize, change: impl FnOnce(&mut NodeAccess)) {
+        change(&mut self.nodes.lock()[node]);
     }
 
+    pub(super) fn frontend(&self, node: usize) -> Option<Arc<Frontend>> {
+        self.nodes.lock()[node].frontend.clone()
+    }
+
+    /// Returns whether the clients cannot reach a host.
     pub(super) fn has_vanished(&self, node: usize) -> bool {
-        self.nodes.lock()[node].vanished > 0
+        let access = &self.nodes.lock()[node];
+        access.vanished > 0 || access.blocked > 0
     }
 
-    /// Returns the node of a process that has not been killed.
+    pub(super) fn is_overloaded(&self, node: usize) -> bool {
+        self.nodes.lock()[node].overloads > 0
+    }
+
+    pub(super) fn is_leaving(&self, node: usize) -> bool {
+        self.nodes.lock()[node].is_leaving
+    }
+
+    /// Returns the node of a process that still has its client ports.
     pub(super) fn process(&self, frontend: &Frontend) -> Option<Node> {
-        let running = self.world.running(frontend.node)?;
+        let running = self.world.running(frontend.node).filter(|_| !frontend.has_shut_down())?;
         (running.incarnation == frontend.incarnation).then_some(running.node)
     }
 
@@ -98,8 +120,7 @@ impl ClientNetwork {
             Address::Service => self.pick_endpoint().ok_or(SocketError::Refused)?,
         };
         timeout(limit, self.wait_for_host(node)).await.map_err(|_| SocketError::TimedOut)?;
-        let frontend = self.nodes.lock()[node].frontend.clone();
-        frontend.filter(|it| self.process(it).is_some()).ok_or(SocketError::Refused)
+        self.frontend(node).filter(|it| self.process(it).is_some()).ok_or(SocketError::Refused)
     }
 
     fn pick_endpoint(&self) -> Option<usize> {
@@ -150,6 +171,13 @@ impl ClientNetwork {
         let mut failures = 0;
         loop {
             let probe = async {
+                let access = self.nodes.lock()[node].clone();
+                if access.blocked > 0 && access.vanished == 0 {
+                    // The probe comes from the node's own host.
+                    let process = access.frontend.and_then(|it| self.process(&it));
+                    let is_paused = self.world.simulated_host(node).is_paused();
+                    return Ok(!is_paused && process.is_some_and(|it| it.is_ready()));
+                }
                 let frontend = self.connect(Address::Node(node), PROBE_TIMEOUT).await?;
                 self.request(&frontend, PROBE_TIMEOUT, |_, node| node.is_ready()).await
             };

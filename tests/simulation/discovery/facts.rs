@@ -26,10 +26,14 @@ pub(super) struct NodeFacts {
     last_paused: Option<Instant>,
     /// Whether the node reaches no other node.
     pub(super) is_cut_off: bool,
-    pub(super) has_vanished: bool,
+    /// The time since which the clients have not reached the node.
+    pub(super) vanished_since: Option<Instant>,
+    reappeared_at: Option<Instant>,
+    /// Whether the process is shutting down, or is being removed from the cluster.
+    pub(super) is_leaving: bool,
     pub(super) is_stale: bool,
     pub(super) is_ready: bool,
-    /// The time since which the node has been down, paused or cut off.
+    /// The time since which the node has been leaving, down, paused or cut off.
     pub(super) lost_since: Option<Instant>,
     /// The time since which the node has been running and connected to a majority.
     pub(super) in_majority_since: Option<Instant>,
@@ -38,6 +42,15 @@ pub(super) struct NodeFacts {
 }
 
 impl NodeFacts {
+    pub(super) const fn has_vanished(&self) -> bool {
+        self.vanished_since.is_some()
+    }
+
+    /// Returns whether the packets that clients sent to the vanished node may be arriving now.
+    pub(super) fn has_just_reappeared(&self) -> bool {
+        self.reappeared_at.is_some_and(|it| it.elapsed() < Duration::from_secs(1))
+    }
+
     /// Returns whether a connection that the node has accepted may be waiting for an answer. The
     /// other nodes cannot see that a pause has ended behind a partition.
     pub(super) fn may_hang(&self) -> bool {
@@ -59,6 +72,8 @@ pub(super) struct Facts {
     pub(super) is_outage: bool,
     /// The last time at which there was an outage.
     pub(super) last_outage: Option<Instant>,
+    /// The last time at which there was an outage, or a node was paused, cut off, stale or vanished.
+    pub(super) last_fault: Option<Instant>,
     last_ready: Instant,
 }
 
@@ -72,6 +87,7 @@ impl Facts {
             has_majority: true,
             is_outage: false,
             last_outage: None,
+            last_fault: None,
             last_ready: time,
         }
     }
@@ -93,32 +109,42 @@ impl Facts {
         let is_outage = !has_majority
             || !has_ready_voter && (self.is_outage || time >= last_ready + LONGEST_ELECTION);
         let last_outage = is_outage.then_some(time).or(self.last_outage);
-        Self { time, nodes, has_majority, is_outage, last_outage, last_ready }
+        let is_faulty =
+            |it: &NodeFacts| it.is_paused || it.is_cut_off || it.is_stale || it.has_vanished();
+        let has_fault = is_outage || nodes.iter().any(is_faulty);
+        let last_fault = has_fault.then_some(time).or(self.last_fault);
+        Self { time, nodes, has_majority, is_outage, last_outage, last_fault, last_ready }
     }
 
     fn observe(&self, network: &ClientNetwork, index: usize) -> NodeFacts {
         let world = &network.world;
+        let before = &self.nodes[index];
+        let has_vanished = network.has_vanished(index);
+        let has_reappeared = before.has_vanished() && !has_vanished;
         let mut facts = NodeFacts {
             is_learner: index >= world.plan.environment.voters,
             is_paused: world.simulated_host(index).is_paused(),
             is_cut_off: world.network.is_cut_off(index),
-            has_vanished: network.has_vanished(index),
+            vanished_since: has_vanished
+                .then(|| before.vanished_since.unwrap_or_else(Instant::now)),
+            reappeared_at: has_reappeared.then(Instant::now).or(before.reappeared_at),
             ..NodeFacts::default()
         };
         if let Some(running) = world.running(index) {
             let node = running.node;
             facts.incarnation = Some(running.incarnation);
+            facts.is_leaving = network.is_leaving(index);
             facts.is_stale = node.staleness().is_some();
             facts.is_ready = node.is_ready();
-            if !facts.is_paused && !facts.has_vanished && node.has_started() {
+            if !facts.is_paused && !has_vanished && !facts.is_leaving && node.has_started() {
                 let instances = node.naming().view(&service(SERVICE)).instances;
                 facts.list = Some(instances.iter().map(|it| (it.port, it.healthy)).collect());
             }
         }
-        facts.last_paused = facts.is_paused.then(Instant::now).or(self.nodes[index].last_paused);
-        let is_lost = facts.incarnation.is_none() || facts.is_paused || facts.is_cut_off;
-        facts.lost_since =
-            is_lost.then(|| self.nodes[index].lost_since.unwrap_or_else(Instant::now));
+        facts.last_paused = facts.is_paused.then(Instant::now).or(before.last_paused);
+        let is_lost =
+            facts.incarnation.is_none() || facts.is_leaving || facts.is_paused || facts.is_cut_off;
+        facts.lost_since = is_lost.then(|| before.lost_since.unwrap_or_else(Instant::now));
         facts
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Fleet {
     /// The time after which no provider exits.
     end: Instant,
     last_port: AtomicU16,
+    /// See [`Scenario::is_routine`].
+    is_routine: bool,
 }
 
 impl Fleet {
@@ -47,6 +49,7 @@ impl Fleet {
             fault_starts: scenario.episodes.iter().map(|it| start + it.period.start).collect(),
             end: start + scenario.end() + Duration::from_secs(20),
             last_port: AtomicU16::new(0),
+            is_routine: scenario.is_routine,
         });
         let nodes = |count| (0..count).map(Address::Node).collect::<Vec<_>>();
         let mut server_lists = vec![nodes(scenario.voters), vec![Address::Service]];
@@ -62,7 +65,7 @@ impl Fleet {
         }
     }
 
-    /// Runs one provider after another, each at a new address.
+    /// Runs one provider after another.
     async fn run_slot(
         self: Arc<Self>,
         sdk: Sdk,
@@ -70,11 +73,15 @@ impl Fleet {
         is_replaced: bool,
         mut random: Random,
     ) {
+        let mut reused_port = None;
         loop {
             // Python registers again every 30 s from its start, so the starts cover that interval.
-            sleep(random.millis(0..30_000)).await;
+            let delays = if reused_port.is_some() { 100..10_000 } else { 0..30_000 };
+            sleep(random.millis(delays)).await;
+            let port =
+                reused_port.unwrap_or_else(|| self.last_port.fetch_add(1, Ordering::Relaxed) + 1);
             let provider = Provider {
-                port: self.last_port.fetch_add(1, Ordering::Relaxed) + 1,
+                port,
                 sdk,
                 servers: servers.clone(),
                 network: Arc::clone(&self.network),
@@ -84,19 +91,46 @@ impl Fleet {
             let exit = self.draw_exit(&mut random).filter(|_| is_replaced);
             let exit = exit.unwrap_or(self.end + Duration::from_secs(3600));
             let client_random = self.network.world.random(&format!("client {}", provider.port));
+            // A deregistration that is still on its way would remove the next process's instance.
+            let mut is_address_free = true;
             if sdk == Sdk::Java1 {
                 let mut client = HeartbeatClient::new(provider.clone(), client_random);
                 drop(timeout_at(exit, client.run()).await);
                 provider.record(ClientEvent::Exited);
                 if random.per_mille(300) {
-                    drop(timeout(SHUTDOWN_TIMEOUT, client.deregister()).await);
+                    is_address_free = timeout(SHUTDOWN_TIMEOUT, client.deregister()).await.is_ok();
                 }
             } else {
                 let client = GrpcClient::new(provider.clone(), client_random);
-                drop(timeout_at(exit, client.run()).await);
+                let is_drained = self.is_routine && is_replaced && random.per_mille(500);
+                if is_drained {
+                    Self::run_until_reconnect(&client, random.millis(0..1000)).await;
+                } else {
+                    drop(timeout_at(exit, client.run()).await);
+                }
+                if self.is_routine && random.per_mille(700) {
+                    provider.record(ClientEvent::Stopping);
+                    drop(timeout(SHUTDOWN_TIMEOUT, client.deregister()).await);
+                }
                 provider.record(ClientEvent::Exited);
                 client.exit();
             }
+            reused_port =
+                (self.is_routine && is_address_free && random.per_mille(400)).then_some(port);
+        }
+    }
+
+    /// Runs a client until `delay` after its first reconnect. Draining a host stops a node and the
+    /// applications together.
+    async fn run_until_reconnect(client: &GrpcClient, delay: Duration) {
+        let stop = async {
+            client.reconnected().await;
+            sleep(delay).await;
+        };
+        tokio::select! {
+            biased;
+            () = stop => {}
+            () = client.run() => {}
         }
     }
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate::testing::discovery::{RejectionFormat, THROTTLE, naming_rejection};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::client_network::{Address, RETRANSMISSION, SocketError};
@@ -24,6 +26,24 @@ const MAX_BACKOFF_STEPS: usize = 50;
 const SETUP_WAIT: Duration = Duration::from_millis(100);
 /// The delay after which Python's channel connects again, within the timeout of one attempt.
 const REDIAL_DELAY: Duration = Duration::from_secs(1);
+/// The attempts of a request that gets an `ErrorResponse` or no response, within its timeout.
+const ATTEMPTS: u32 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Request {
+    Register,
+    Deregister,
+}
+
+/// The result of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Accepted,
+    /// A response of the request's own type reports a failure.
+    Refused,
+    /// The client has received an `ErrorResponse`, or no response.
+    Error,
+}
 
 /// The differences between the SDKs.
 #[derive(Debug, Clone, Copy)]
@@ -83,7 +103,8 @@ struct ClientState {
     channel: Option<Channel>,
     /// Whether the client takes that connection to be working.
     is_running: bool,
-    is_registered: bool,
+    /// Whether the client has yet to register on that connection, as far as it knows.
+    must_register: bool,
     last_response: Instant,
     server_index: usize,
 }
@@ -92,6 +113,7 @@ pub(super) struct GrpcClient {
     provider: Provider,
     behavior: Behavior,
     state: Mutex<ClientState>,
+    reconnected: Notify,
 }
 
 impl GrpcClient {
@@ -99,11 +121,12 @@ impl GrpcClient {
         let state = ClientState {
             channel: None,
             is_running: false,
-            is_registered: false,
+            must_register: true,
             last_response: Instant::now(),
             server_index: random.below(provider.servers.len()),
         };
-        Self { behavior: Behavior::new(provider.sdk), provider, state: Mutex::new(state) }
+        let behavior = Behavior::new(provider.sdk);
+        Self { behavior, provider, state: Mutex::new(state), reconnected: Notify::new() }
     }
 
     /// Connects, registers the instance, and repeats both after each failure. Never returns.
@@ -132,6 +155,20 @@ impl GrpcClient {
         }
     }
 
+    /// Waits until the client has replaced a connection.
+    pub(super) async fn reconnected(&self) {
+        self.reconnected.notified().await;
+    }
+
+    /// Deregisters the instance, if the client has a connection.
+    pub(super) async fn deregister(&self) {
+        if let Some(channel) = self.working_channel()
+            && self.request(&channel, Request::Deregister).await == Outcome::Accepted
+        {
+            self.provider.record(ClientEvent::Deregistered { node: channel.frontend.node });
+        }
+    }
+
     /// Closes the connection, as the kernel does when the application exits.
     pub(super) fn exit(&self) {
         let channel = self.state.lock().channel.take();
@@ -149,9 +186,9 @@ impl GrpcClient {
             let has_ended = timeout(HEALTH_INTERVAL, self.stream_end()).await.is_ok();
             if has_ended || !self.is_healthy().await {
                 self.reconnect().await;
-            }
-            if self.behavior.redo_interval.is_none() {
-                self.register().await;
+                if self.behavior.redo_interval.is_none() {
+                    self.register().await;
+                }
             }
         }
     }
@@ -164,11 +201,12 @@ impl GrpcClient {
         }
     }
 
-    /// Returns whether the client has received the end of a connection.
+    /// Returns whether the client has received the end of a connection or, in Java, a request to move.
     fn has_ended(&self, Channel { frontend, number }: &Channel) -> bool {
         let network = &self.provider.network;
         let is_open = network.process(frontend).is_some() && frontend.is_open(*number);
-        !is_open && !network.has_vanished(frontend.node)
+        let obeys = self.provider.sdk == Sdk::Java2 && frontend.is_moving(*number);
+        (!is_open || obeys) && !network.has_vanished(frontend.node)
     }
 
     async fn stream_end(&self) {
@@ -182,9 +220,11 @@ impl GrpcClient {
     }
 
     async fn is_healthy(&self) -> bool {
-        if self.state.lock().last_response.elapsed() < HEALTH_INTERVAL {
-            return true;
-        }
+        let is_active = self.state.lock().last_response.elapsed() < HEALTH_INTERVAL;
+        is_active || self.check_health().await
+    }
+
+    async fn check_health(&self) -> bool {
         let Some(Channel { frontend, number }) = self.state.lock().channel.clone() else {
             return false;
         };
@@ -198,31 +238,81 @@ impl GrpcClient {
         false
     }
 
+    fn working_channel(&self) -> Option<Channel> {
+        let state = self.state.lock();
+        state.channel.clone().filter(|_| state.is_running)
+    }
+
+    /// Registers the instance, unless the client has done so on its connection. After a failure, Java
+    /// and Python wait for their redo task. Go takes a typed response as final. After an error, it
+    /// checks the connection or opens another, and either of those makes it register again.
     async fn register(&self) {
-        let channel = {
-            let state = self.state.lock();
-            state.channel.clone().filter(|_| state.is_running && !state.is_registered)
-        };
-        let Some(channel) = channel else { return };
+        while self.state.lock().must_register {
+            let Some(channel) = self.working_channel() else { return };
+            let outcome = self.request(&channel, Request::Register).await;
+            if outcome == Outcome::Accepted {
+                self.provider.record(ClientEvent::Registered { node: channel.frontend.node });
+                let mut state = self.state.lock();
+                state.must_register = state.channel != Some(channel);
+            }
+            if outcome != Outcome::Error || self.behavior.redo_interval.is_some() {
+                return;
+            }
+            if !self.check_health().await {
+                self.reconnect().await;
+            }
+        }
+    }
+
+    async fn request(&self, channel: &Channel, request: Request) -> Outcome {
+        let deadline = Instant::now() + self.behavior.request_timeout;
+        for _ in 0..ATTEMPTS {
+            match timeout_at(deadline, self.attempt(channel, request)).await {
+                Ok(Outcome::Error) => {}
+                Ok(outcome) => {
+                    self.state.lock().last_response = Instant::now();
+                    return outcome;
+                }
+                Err(_) => break,
+            }
+        }
+        Outcome::Error
+    }
+
+    async fn attempt(&self, Channel { frontend, number }: &Channel, request: Request) -> Outcome {
         let provider = self.provider.clone();
-        let node = channel.frontend.node;
-        let number = channel.number;
-        let register = move |it: &Frontend, server: &_| {
-            provider.record(ClientEvent::Handled { node });
-            it.register(server, number, provider.port)
+        let node = frontend.node;
+        let number = *number;
+        let handle = move |it: &Frontend, server: &_| {
+            if it.is_open(number) && provider.network.is_overloaded(node) {
+                provider.record(ClientEvent::Rejected { node });
+                return Err(naming_rejection());
+            }
+            Ok(match request {
+                Request::Register => {
+                    provider.record(ClientEvent::Handled { node });
+                    it.register(server, number, provider.port)
+                }
+                Request::Deregister => it.deregister(server, number, provider.port),
+            })
         };
-        let limit = self.behavior.request_timeout;
-        if self.provider.network.request(&channel.frontend, limit, register).await == Ok(true) {
-            self.provider.record(ClientEvent::Registered { node });
-            let mut state = self.state.lock();
-            state.is_registered = state.channel == Some(channel);
-            state.last_response = Instant::now();
+        match self.provider.network.send(frontend, handle).await {
+            Ok(Ok(true)) => Outcome::Accepted,
+            Ok(Ok(false)) | Err(_) => Outcome::Error,
+            Ok(Err(format)) => {
+                sleep(THROTTLE).await;
+                match format {
+                    RejectionFormat::Typed => Outcome::Refused,
+                    RejectionFormat::Generic => Outcome::Error,
+                }
+            }
         }
     }
 
     /// Tries the servers in turn until one accepts, and then closes the previous connection.
     async fn reconnect(&self) {
         self.state.lock().is_running = false;
+        self.provider.record(ClientEvent::Disconnected);
         let servers = &self.provider.servers;
         let mut failures = 0;
         let channel = loop {
@@ -243,9 +333,13 @@ impl GrpcClient {
         if state.is_running {
             self.provider.record(ClientEvent::ReconnectedTwice);
         }
+        self.provider.record(ClientEvent::Connected { node: channel.frontend.node });
+        if state.channel.is_some() {
+            self.reconnected.notify_one();
+        }
         self.close(state.channel.replace(channel));
         state.is_running = true;
-        state.is_registered = false;
+        state.must_register = true;
         state.last_response = Instant::now();
     }
 

@@ -90,6 +90,10 @@ impl HeartbeatClient {
         let provider = self.provider.clone();
         provider.record(ClientEvent::Sent { node });
         let response = self.provider.network.request(&frontend, READ_TIMEOUT, move |server, it| {
+            if provider.network.is_overloaded(node) {
+                provider.record(ClientEvent::Rejected { node });
+                return HttpResponse::Failed;
+            }
             provider.record(ClientEvent::Handled { node });
             match request {
                 Request::Register => Frontend::register_over_http(it, provider.port),

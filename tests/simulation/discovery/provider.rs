@@ -43,8 +43,26 @@ pub(super) enum ClientEvent {
     },
     /// An HTTP request has failed on every address.
     Failed,
+    /// A node has rejected a registration or a heartbeat for rate or capacity.
+    Rejected {
+        node: usize,
+    },
+    /// The client has given up its gRPC connection.
+    Disconnected,
+    /// The client has opened a gRPC connection.
+    Connected {
+        node: usize,
+    },
+    /// A connection with a registration has ended after its node told the client to move.
+    SentAway,
     /// The client has closed a working connection, because it has opened another.
     ReconnectedTwice,
+    /// The application no longer serves, and deregisters over gRPC before it exits.
+    Stopping,
+    /// The client has received a node's acknowledgment of that deregistration.
+    Deregistered {
+        node: usize,
+    },
     Exited,
 }
 

@@ -9,6 +9,8 @@ use crate::random::Random;
 const FIRST_SEED: u64 = 100_000_000_000;
 /// The first of those seeds whose faults are random.
 pub(crate) const FIRST_RANDOM_SEED: u64 = FIRST_SEED + 1000;
+/// The first of those seeds with random routine operations.
+pub(crate) const FIRST_ROUTINE_SEED: u64 = FIRST_SEED + 1_000_000;
 /// Number of seeds that are reserved for each [`Script`]. They differ in their clients.
 const SEEDS_PER_SCRIPT: u64 = 10;
 
@@ -24,6 +26,16 @@ pub(crate) enum FaultKind {
     Partition,
     /// The node is cut off from the clients too, whose connection attempts get no response.
     Vanish,
+    /// Only the clients cannot reach the node. It passes its readiness probe.
+    Unreachable,
+    /// The process gets SIGTERM, and restarts at the end.
+    Terminate,
+    /// The voter is removed from the cluster. At the end, a node with an empty disk joins.
+    ReplaceMember,
+    /// The node asks its gRPC clients to move, as for rebalancing.
+    MoveClients,
+    /// The node rejects naming requests, as when a rate limit or its capacity is exhausted.
+    Reject,
 }
 
 /// One fault of one node.
@@ -44,26 +56,36 @@ pub(crate) enum Script {
     OldCacheReturnsAlone,
     CrashedMajority,
     RepeatedPauses,
+    RejectedReconnect,
+    DrainedHost,
+    MovedClients,
 }
 
-const SCRIPTS: [Script; 6] = [
+const SCRIPTS: [Script; 9] = [
     Script::PausedNode,
     Script::StalledDisks,
     Script::OldCacheStartsFirst,
     Script::OldCacheReturnsAlone,
     Script::CrashedMajority,
     Script::RepeatedPauses,
+    Script::RejectedReconnect,
+    Script::DrainedHost,
+    Script::MovedClients,
 ];
 
 impl Script {
-    /// Returns the first `count` seeds of this script.
-    pub(crate) const fn seeds(self, count: u64) -> Range<u64> {
-        let first = FIRST_SEED + self as u64 * SEEDS_PER_SCRIPT;
-        first..first + count
+    /// Returns one of the seeds of this script, as a range.
+    pub(crate) const fn seed(self, number: u64) -> Range<u64> {
+        let seed = FIRST_SEED + self as u64 * SEEDS_PER_SCRIPT + number;
+        seed..seed + 1
+    }
+
+    const fn is_routine(self) -> bool {
+        matches!(self, Self::RejectedReconnect | Self::DrainedHost | Self::MovedClients)
     }
 
     fn episodes(self) -> Vec<Episode> {
-        use FaultKind::{Kill, Partition, Pause, StalledDisk};
+        use FaultKind::{Kill, MoveClients, Partition, Pause, Reject, StalledDisk, Terminate};
         let episode = |kind, node, seconds: Range<u64>| {
             let period = Duration::from_secs(seconds.start)..Duration::from_secs(seconds.end);
             Episode { kind, node, period }
@@ -85,6 +107,15 @@ impl Script {
             Self::RepeatedPauses => {
                 (0..5).map(|round| episode(Pause, 2, round * 30..round * 30 + 4)).collect()
             }
+            Self::RejectedReconnect => {
+                vec![
+                    episode(Terminate, 2, 0..5),
+                    episode(Reject, 0, 0..5),
+                    episode(Reject, 1, 0..5),
+                ]
+            }
+            Self::DrainedHost => vec![episode(Terminate, 2, 0..10)],
+            Self::MovedClients => (0..3).map(|node| episode(MoveClients, node, 0..0)).collect(),
         }
     }
 }
@@ -98,6 +129,8 @@ pub(crate) struct Scenario {
     pub(crate) held_back_percent: usize,
     /// The multiple of the default Raft timeouts. Longer ones also make a run cheaper.
     pub(crate) raft_timeout_factor: u32,
+    /// Whether the providers also deregister over gRPC, stop just after a reconnect and reuse addresses.
+    pub(crate) is_routine: bool,
     pub(crate) episodes: Vec<Episode>,
     /// The time at which all dates advance by days. A node that is down then has stopped for days.
     pub(crate) days_pass_at: Option<Duration>,
@@ -108,13 +141,15 @@ impl Scenario {
     pub(crate) fn for_seed(seed: u64) -> Option<Self> {
         let number = usize::try_from(seed.checked_sub(FIRST_SEED)? / SEEDS_PER_SCRIPT).ok()?;
         let Some(script) = SCRIPTS.get(number) else {
-            return Some(Self::draw(&mut Random::new(seed, "scenario")));
+            let draw = if seed >= FIRST_ROUTINE_SEED { Self::draw_routine } else { Self::draw };
+            return Some(draw(&mut Random::new(seed, "scenario")));
         };
         Some(Self {
             voters: 3,
             has_learner: false,
             held_back_percent: 100,
-            raft_timeout_factor: 1,
+            raft_timeout_factor: if script.is_routine() { 3 } else { 1 },
+            is_routine: script.is_routine(),
             episodes: script.episodes(),
             days_pass_at: None,
         })
@@ -138,6 +173,7 @@ impl Scenario {
             // Mass-removal protection would hide the loss of an instance.
             held_back_percent: *random.pick(&[100, 100, 100, 50]),
             raft_timeout_factor: *random.pick(&[1, 3, 3, 3]),
+            is_routine: false,
             episodes: Vec::new(),
             days_pass_at: None,
         };
@@ -150,6 +186,62 @@ impl Scenario {
         };
         scenario.add_fault(start, random);
         scenario
+    }
+
+    /// Draws two routine operations, one after the other. Rejections or a fault can overlap them.
+    fn draw_routine(random: &mut Random) -> Self {
+        let mut scenario = Self {
+            voters: *random.pick(&[3, 3, 3, 3, 3, 3, 3, 5]),
+            has_learner: false,
+            held_back_percent: *random.pick(&[100, 100, 100, 50]),
+            raft_timeout_factor: *random.pick(&[1, 3, 3, 3]),
+            is_routine: true,
+            episodes: Vec::new(),
+            days_pass_at: None,
+        };
+        scenario.add_operation(Duration::ZERO, random);
+        scenario.add_operation(scenario.end() + random.millis(10_000..40_000), random);
+        let start = random.pick(&scenario.episodes).period.start;
+        // An operator changes the members only of a healthy cluster.
+        let changes_members =
+            scenario.episodes.iter().any(|it| it.kind == FaultKind::ReplaceMember);
+        match random.below(3) {
+            0 => {
+                let lengths = random.pick(&[1000..5000, 20_000..70_000]).clone();
+                let period = start..start + random.millis(lengths);
+                for node in 0..scenario.voters {
+                    scenario.add_episode(FaultKind::Reject, node, period.clone());
+                }
+            }
+            1 if !changes_members => scenario.add_fault(start + random.millis(0..5000), random),
+            _ => {}
+        }
+        scenario
+    }
+
+    fn add_episode(&mut self, kind: FaultKind, node: usize, period: Range<Duration>) {
+        self.episodes.push(Episode { kind, node, period });
+    }
+
+    /// Adds a routine operation or a fault of the clients' network. A restart or a move can visit one
+    /// node after another.
+    fn add_operation(&mut self, mut start: Duration, random: &mut Random) {
+        use FaultKind::{MoveClients, ReplaceMember, Terminate, Unreachable};
+        let (kind, count, lengths) = match random.below(7) {
+            0 => (Terminate, self.voters, 1000..10_000),
+            1 => (Terminate, 1, 1000..70_000),
+            2 => (ReplaceMember, 1, 15_000..30_000),
+            3 => (MoveClients, self.voters, 0..1),
+            4 => (MoveClients, 1, 0..1),
+            5 => (Unreachable, 1, 2000..15_000),
+            _ => (Unreachable, 1, 20_000..70_000),
+        };
+        let first = random.below(self.voters);
+        for node in first..first + count {
+            let end = start + random.millis(lengths.clone());
+            self.add_episode(kind, node % self.voters, start..end);
+            start = end + random.millis(5000..30_000);
+        }
     }
 
     /// Adds a fault of one node, a majority or all. It ends at another time on each node.
@@ -177,7 +269,7 @@ impl Scenario {
         let max_delay = *random.pick(&[1, 2000, 25_000]);
         for node in (first..first + count).map(|it| it % among) {
             let end = start + length + random.millis(0..max_delay);
-            self.episodes.push(Episode { kind, node, period: start..end });
+            self.add_episode(kind, node, start..end);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! A stopped instance goes within the time that the manual states, and stays gone. Each rule here is
-//! a row of its table in docs/reference/service-discovery.md, applied to the true state of the cluster.
+//! a row of its table of node failures, applied to the true state of the cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,6 +15,10 @@ const GRACE: Duration = Duration::from_secs(45);
 const MOVE_GRACE: Duration = Duration::from_secs(65);
 const MAX_GRACE: Duration = Duration::from_secs(180);
 const RETURN_WINDOW: Duration = Duration::from_secs(15);
+/// The silence after which a node closes a gRPC connection.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(25);
+/// The time that a node needs to replicate a deregistration.
+const REPLICATION_TIME: Duration = Duration::from_secs(1);
 /// The interval at which a node checks the HTTP instances that an outage has kept.
 const RECHECK: Duration = Duration::from_secs(5);
 /// The time that the nodes need to notice a change, to run their next check and to replicate it.
@@ -28,6 +32,8 @@ pub(super) struct StaysGone {
     may_be_held_back: bool,
     /// The time of the exit, or of a heartbeat that a paused node has handled after it.
     stopped: Option<Instant>,
+    /// The node and the time of an acknowledged gRPC deregistration that no fault can delay.
+    deregistered: Option<(usize, Instant)>,
     /// The nodes that may have a registration of the client.
     used: BTreeSet<usize>,
     /// Those of them that were lost while the instance could be listed, and have not returned.
@@ -49,6 +55,7 @@ impl StaysGone {
             sends_heartbeats: sdk == Sdk::Java1,
             may_be_held_back: sdk != Sdk::Java1 && held_back_percent < 100,
             stopped: None,
+            deregistered: None,
             used: BTreeSet::new(),
             lost: BTreeSet::new(),
             due: Instant::now(),
@@ -56,6 +63,17 @@ impl StaysGone {
             is_affected: false,
             listed_by: BTreeSet::new(),
             removed_by: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the checker of the next process at the address, which inherits the old registrations.
+    pub(super) fn for_successor(self) -> Self {
+        Self {
+            stopped: None,
+            deregistered: None,
+            listed_by: BTreeSet::new(),
+            removed_by: BTreeSet::new(),
+            ..self
         }
     }
 
@@ -93,7 +111,13 @@ impl StaysGone {
                 self.is_affected = !self.lost.is_empty() || self.due > time + self.own_timeout();
                 self.due = self.due.max(time);
             }
+            ClientEvent::SentAway => self.keep_until(time + MOVE_GRACE),
+            ClientEvent::Deregistered { node } => self.deregistered = Some((node, time)),
             ClientEvent::Registered { .. }
+            | ClientEvent::Rejected { .. }
+            | ClientEvent::Disconnected
+            | ClientEvent::Connected { .. }
+            | ClientEvent::Stopping
             | ClientEvent::Renewed { .. }
             | ClientEvent::Sent { .. }
             | ClientEvent::Failed
@@ -126,6 +150,7 @@ impl StaysGone {
     pub(super) fn advance(&mut self, before: &Facts, facts: &Facts, last_return: Option<Instant>) {
         let now = facts.time;
         let may_be_listed = self.may_be_listed(before);
+        self.follow_deregistration(facts);
         for (index, (before_node, node)) in before.nodes.iter().zip(&facts.nodes).enumerate() {
             if self.used.contains(&index) {
                 self.follow_node(index, before_node, node, may_be_listed);
@@ -153,11 +178,31 @@ impl StaysGone {
         }
     }
 
+    /// Forgets a deregistration whose effect a fault can delay or undo.
+    fn follow_deregistration(&mut self, facts: &Facts) {
+        self.deregistered.take_if(|(node, time)| {
+            let is_lost =
+                facts.nodes[*node].lost_since.is_some_and(|it| it < *time + REPLICATION_TIME);
+            is_lost || facts.last_fault.is_some_and(|it| *time < it + MOVE_GRACE)
+        });
+        // A stopping node keeps the registrations of its closed connections until it exits.
+        if let Some((_, time)) = &mut self.deregistered
+            && facts.time < *time + SLACK
+            && self.lost.iter().any(|it| facts.nodes[*it].is_leaving)
+        {
+            *time = facts.time;
+        }
+    }
+
     /// Applies the state of a node that may have a registration of the client.
     fn follow_node(&mut self, index: usize, before: &NodeFacts, node: &NodeFacts, is_listed: bool) {
         let now = Instant::now();
         if node.is_stale && self.stopped.is_none() && !self.sends_heartbeats {
             self.keep_until(now + MOVE_GRACE);
+        }
+        let is_unnoticed = node.vanished_since.is_some_and(|it| now < it + LIVENESS_TIMEOUT);
+        if is_listed && is_unnoticed && !self.sends_heartbeats {
+            self.keep_until(now);
         }
         let Some(lost_since) = node.lost_since.or(before.lost_since) else { return };
         if is_listed {
@@ -167,7 +212,9 @@ impl StaysGone {
         if !self.lost.contains(&index) {
             return;
         }
-        if node.incarnation.is_none() {
+        if node.is_leaving {
+            self.keep_until(now + self.orphan_grace());
+        } else if node.incarnation.is_none() {
             // The process and its registrations are gone, apart from the copies.
             self.keep_until(lost_since + self.orphan_grace());
             if before.is_cut_off && is_listed {
@@ -204,6 +251,11 @@ impl StaysGone {
                 continue;
             };
             self.listed_by.insert(index);
+            if let Some(age) =
+                self.deregistered.map(|(_, it)| it.elapsed()).filter(|it| *it > SLACK)
+            {
+                return Err(format!("deregistered {age:?} ago, but is listed on n{index}"));
+            }
             let Some(stopped) = self.stopped else { continue };
             let silence = stopped.elapsed();
             if !self.may_be_listed(facts) {

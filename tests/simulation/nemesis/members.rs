@@ -19,7 +19,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Requests a membership change on a node, if it is up.
-pub(super) async fn administer(
+pub(crate) async fn administer(
     world: &Arc<World>,
     index: usize,
     change: MembershipChange,

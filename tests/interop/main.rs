@@ -9,6 +9,7 @@
 
 mod ai_registry;
 mod clients;
+mod driven_app;
 mod endpoint;
 mod frameworks;
 mod gitops;
@@ -29,6 +30,7 @@ mod on_call;
 #[path = "../cluster/client_failover/peer_links.rs"]
 #[expect(dead_code, reason = "the cluster tests use the rest")]
 mod peer_links;
+mod reconnects;
 mod rollouts;
 mod service_discovery_apps;
 mod spring;

@@ -7,6 +7,7 @@ line, and repeats it after `DONE` or `FAILED`:
     READ key                   prints `VALUE key content`
     SUBSCRIBE service          prints `VIEW service port...` for each notification, with `!` after an unhealthy port
     REGISTER service ip port
+    DEREGISTER service ip port (Java only)
 
 It prints `WORKAROUND text` whenever it works around a bug in its SDK.
 """

@@ -26,6 +26,7 @@ public class App {
     switch (words[0]) {
       case "READ" -> report("VALUE", name, configs.getConfig(name, GROUP, 3000));
       case "REGISTER" -> naming.registerInstance(name, words[2], Integer.parseInt(words[3]));
+      case "DEREGISTER" -> naming.deregisterInstance(name, words[2], Integer.parseInt(words[3]));
       case "LISTEN" -> configs.addListener(name, GROUP, new AbstractListener() {
         @Override
         public void receiveConfigInfo(String content) {

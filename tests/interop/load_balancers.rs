@@ -1,13 +1,18 @@
 //! Runs the manual's HAProxy and nginx configurations against an isolated node and without a quorum.
 
+mod restart;
+
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::join_all;
+use rustix::process::Signal;
 use tokio::net::UdpSocket;
 use tokio::process::{Child, Command};
 
+use crate::driven_app::signal;
 use crate::harness::{
     Client, Cluster, GrpcClient, Key, ListenEntry, Options, READY_TIMEOUT, ReadConsistency,
     assert_holds, free_addresses, wait_until, wait_until_eq, within,
@@ -26,8 +31,18 @@ fn key() -> Key {
 struct LoadBalancer {
     http: Client,
     grpc: SocketAddr,
-    _process: Child,
+    command: Command,
+    master: Child,
+    /// The signal that `systemctl reload` sends to the master process.
+    reload_signal: Signal,
     _home: tempfile::TempDir,
+}
+
+impl Drop for LoadBalancer {
+    fn drop(&mut self) {
+        // SIGKILL would leave the workers running.
+        signal(&self.master, Signal::TERM);
+    }
 }
 
 impl LoadBalancer {
@@ -40,8 +55,11 @@ impl LoadBalancer {
                 settings = settings.replace(&format!("node-{number}:{port}"), &address.to_string());
             }
         }
-        let (addresses, home) = (free_addresses(2), tempfile::tempdir().unwrap());
-        for (port, address) in [8848, 9848].iter().zip(&addresses) {
+        let home = tempfile::tempdir().unwrap();
+        let http = free_addresses(1)[0];
+        // SDKs derive the gRPC port in this way, and `free_addresses` leaves it free.
+        let grpc = SocketAddr::new(http.ip(), http.port() + 1000);
+        for (port, address) in [(8848, http), (9848, grpc)] {
             settings = settings
                 .replace(&format!("listen {port}"), &format!("listen {address}"))
                 .replace(&format!("bind :{port}"), &format!("bind {address}"));
@@ -53,11 +71,33 @@ impl LoadBalancer {
             std::fs::write(&file, settings).unwrap();
             let libraries = root.join(format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH));
             let mut command = Command::new(root.join("usr/sbin/haproxy"));
-            command.env("LD_LIBRARY_PATH", libraries).args(["-n", "100", "-f"]).arg(file);
+            command.env("LD_LIBRARY_PATH", libraries).args(["-W", "-n", "100", "-f"]).arg(file);
             command
         };
-        let process = command.kill_on_drop(true).spawn().unwrap();
-        Self { http: Client::new(addresses[0]), grpc: addresses[1], _process: process, _home: home }
+        let master = command.spawn().unwrap();
+        let reload_signal = if program == "nginx" { Signal::HUP } else { Signal::USR2 };
+        Self { http: Client::new(http), grpc, command, master, reload_signal, _home: home }
+    }
+
+    fn reload(&self) {
+        signal(&self.master, self.reload_signal);
+    }
+
+    /// Ends all processes without waiting for their connections.
+    async fn stop(&mut self) {
+        signal(&self.master, Signal::TERM);
+        self.master.wait().await.unwrap();
+    }
+
+    fn start_again(&mut self) {
+        self.master = self.command.spawn().unwrap();
+    }
+
+    /// Returns the process IDs of the workers.
+    fn workers(&self) -> BTreeSet<String> {
+        let id = self.master.id().unwrap();
+        let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+        children.split_whitespace().map(str::to_owned).collect()
     }
 
     /// Returns whether enough reads to reach every node all return `content`.

@@ -43,7 +43,7 @@ pub(crate) async fn unpack_proxies() -> PathBuf {
     .await
 }
 
-/// Returns a command that runs nginx as one process, with all of its files in `home`.
+/// Returns a command that runs nginx in the foreground, with all of its files in `home`.
 pub(crate) async fn command(home: &Path, settings: &str) -> Command {
     let root = unpack_proxies().await;
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -55,7 +55,7 @@ pub(crate) async fn command(home: &Path, settings: &str) -> Command {
     std::fs::write(home.join("nginx.conf"), settings).unwrap();
     let mut command = Command::new(root.join(NGINX));
     command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "stderr"]);
-    command.args(["-g", "daemon off; master_process off; pid nginx.pid;"]);
+    command.args(["-g", "daemon off; pid nginx.pid;"]);
     command
 }
 
@@ -72,7 +72,7 @@ impl Nginx {
         let http = free_addresses(1)[0];
         let node_http = cluster.client(0).address();
         let settings = format!(
-            "events {{}} http {{
+            "master_process off; events {{}} http {{
                server {{ listen {http}; location / {{ proxy_pass http://{node_http}; {directives} }} }}
              }}"
         );

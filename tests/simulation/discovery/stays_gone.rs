@@ -1,5 +1,5 @@
 //! A stopped instance goes within the time that the manual states, and stays gone. Each rule here is
-//! a row of its table of node failures, applied to the true state of the cluster.
+//! a row of the table in docs/reference/client-failover.md, applied to the true state of the cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

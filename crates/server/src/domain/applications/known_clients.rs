@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::client_identity::{ClientIdentity, NameSource};
 use super::item::{ItemName, ItemRelation};
 use super::model::holdings::{
-    HeldConfig, Holder, HoldingMode, HoldingState, RunningClients, VersionId,
+    Holder, HoldingDetails, HoldingMode, HoldingState, RunningClients, VersionId,
 };
 use super::model::process::ClientProcess;
 use super::model::survey::{ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure};
@@ -250,7 +250,7 @@ fn count(
 fn other_client(
     viewer: &Caller,
     process: &ClientProcess,
-    held: &HeldConfig,
+    held: &HoldingDetails,
     running: &RunningClients,
 ) -> OtherClient {
     let (application, name_source) = process.name(viewer);

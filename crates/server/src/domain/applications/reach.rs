@@ -14,10 +14,11 @@ mod overlap;
 pub(crate) mod subject;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
+use tokio::time::Instant;
 
 use self::notes::{ApplicationReach, ReachReport, UnheardConfig};
 use self::overlap::KeyOverlaps;
@@ -27,6 +28,7 @@ use super::model::holdings::{
 };
 use super::model::survey::{ClientSurvey, HoldingGap, ReadHistory, SurveyFailure};
 use crate::auth::{Action, Caller};
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Maximum number of applications in a report, and of notes of each kind for one application.
@@ -50,7 +52,7 @@ pub(crate) async fn find_holders(
     let Some(mut survey) = ClientSurvey::enter(MAX_WAIT).await else {
         return Ok(HolderSurvey::overloaded());
     };
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     let addresses = survey.addresses_of(node, keys, deadline - TIMEOUT / 2).await;
     let reports = survey.reports_at(node, &addresses, ReadHistory::Recorded, deadline).await;
     let node = node.clone();
@@ -70,14 +72,14 @@ pub(crate) fn report(
     caller: &Caller,
     subject: &ReachSubject,
     survey: HolderSurvey,
-    deadline: Instant,
+    timer: &PageTimer<'_>,
 ) -> ReachReport {
     let HolderSurvey { groups, mut gaps } = survey;
-    let change = subject.summarize(state, caller, &groups, &mut gaps, deadline);
-    let mut overlaps = KeyOverlaps::new(state, &change, deadline);
+    let change = subject.summarize(state, caller, &groups, &mut gaps, timer);
+    let mut overlaps = KeyOverlaps::new(state, &change, timer);
     let mut applications = Vec::new();
     for groups in groups.chunk_by(|one, other| one.application == other.application) {
-        if applications.len() == MAX_APPLICATIONS || Instant::now() >= deadline {
+        if applications.len() == MAX_APPLICATIONS || timer.is_over() {
             gaps.insert(HoldingGap::Limit);
             break;
         }

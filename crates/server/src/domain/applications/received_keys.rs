@@ -1,7 +1,6 @@
 //! Lists the keys that running clients have received, from the versions that they hold.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::Instant;
 
 use quorate_core::key::GroupKey;
 use quorate_core::store::State;
@@ -15,6 +14,7 @@ use crate::codec::excerpt::limit_message;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
 use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::safe_changes::events::event::EventKey;
 
@@ -120,7 +120,7 @@ pub(crate) fn list(
     QuerySnapshot { state }: &QuerySnapshot,
     HolderSurvey { mut groups, mut gaps }: HolderSurvey,
     reveal: Option<&RevealAuditor<'_>>,
-    deadline: Instant,
+    timer: &PageTimer<'_>,
 ) -> ReceivedKeys {
     for group in &mut groups {
         group.configs.retain(|_, holding| holding.version != VersionId::ABSENT);
@@ -135,7 +135,7 @@ pub(crate) fn list(
         let mut received = Vec::new();
         let mut all = Vec::new();
         for (key, holding) in &configs {
-            if bytes > MAX_BYTES || Instant::now() >= deadline {
+            if bytes > MAX_BYTES || timer.is_over() {
                 gaps.insert(HoldingGap::Limit);
                 break;
             }

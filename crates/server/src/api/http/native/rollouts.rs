@@ -27,6 +27,7 @@ use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::propose::WriteMode;
 use crate::domain::safe_changes::rollout::actions::{ActionContext, RolloutAction, take_action};
 use crate::domain::safe_changes::rollout::create::{self, Created};
@@ -262,27 +263,32 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
     let rollout = query::find_visible(&app.node, &caller, id, app.deadline()).await?;
     let live = app.rollouts.gates(&app.node, &rollout).await;
     let redelivery = recovery::redelivery(&app.node, &caller, id).await;
-    let actor = request.actor();
-    let render = move |app: &App| {
-        ActionContext::with_current(&app.node, &caller, |context| {
-            // The rollout may have advanced while the leader was queried.
-            let stored = context.find(id)?;
-            let warnings = affected::by_rollout(&app.node, &caller, id);
-            let mut view = RolloutView { redelivery, warnings, ..view::detail(context, &stored) };
-            if live.step == stored.rollout.progress.step && !view.state.has_ended() {
-                (view.gates, view.clients) = (live.gates, live.clients);
-            }
-            if has_diff {
-                let auditor = is_revealed.then(|| RevealAuditor { audit: &app.audit, actor });
-                view::add_diffs(context, &stored, auditor.as_ref(), &mut view)?;
-            }
-            queried(app, context, &view)
-        })
-    };
-    if !has_diff {
-        return render(app);
+    let state = app.node.store().snapshot();
+    let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+    // The rollout may have advanced while the leader was queried.
+    let stored = context.find(id)?;
+    let warnings = affected::by_rollout(&app.node, &caller, id);
+    let mut view = RolloutView { redelivery, warnings, ..view::detail(context, &stored) };
+    if live.step == stored.rollout.progress.step && !view.state.has_ended() {
+        view.gates = live.gates;
+        view.clients = live.clients;
     }
-    app.scan_documents(move |app, _| render(app)).await.map_err(scan_failed)?
+    let mut progress = view::DiffProgress::default();
+    while has_diff && !progress.is_finished(&view) {
+        let state = state.clone();
+        let caller = caller.clone();
+        let actor = is_revealed.then(|| request.actor());
+        let turn = app.scan_documents(move |app, cancellation| {
+            let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+            let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
+            let timer = PageTimer::start(cancellation);
+            let stored = context.find(id)?;
+            view::add_diffs(context, &stored, auditor.as_ref(), &mut view, progress, &timer)
+                .map(|progress| (view, progress))
+        });
+        (view, progress) = turn.await.map_err(scan_failed)??;
+    }
+    queried(app, context, &view)
 }
 
 #[cfg(test)]

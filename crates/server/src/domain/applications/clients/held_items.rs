@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use super::grouping::ClientGroup;
 use super::row::ClientItem;
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::model::holdings::{HeldConfig, Holder, HoldingMode};
+use crate::domain::applications::model::holdings::{Holder, HoldingDetails, HoldingMode};
 
 /// Gives each config the version of the client's process that is furthest behind, and adds the
 /// configs that only the usage records know.
 pub(super) fn add(groups: &mut [ClientGroup], holders: &[Holder<'_>]) {
-    let mut by_client = HashMap::<_, BTreeMap<_, &HeldConfig>>::new();
+    let mut by_client = HashMap::<_, BTreeMap<_, &HoldingDetails>>::new();
     for Holder { process, configs } in holders {
         let all = by_client.entry(process.client_id()).or_default();
         for (key, held) in configs {
@@ -40,7 +40,7 @@ pub(super) fn add(groups: &mut [ClientGroup], holders: &[Holder<'_>]) {
     }
 }
 
-fn set_version(item: &mut ClientItem, held: &HeldConfig) {
+fn set_version(item: &mut ClientItem, held: &HoldingDetails) {
     item.state = Some(held.holding.state).filter(|_| !held.holding.is_empty());
     item.revision = held.holding.version.revision;
     item.current_revision = held.current_revision;

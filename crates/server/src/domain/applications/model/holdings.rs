@@ -101,7 +101,7 @@ impl Holding {
 
 /// A config of one process.
 #[derive(Debug, Clone)]
-pub(crate) struct HeldConfig {
+pub(crate) struct HoldingDetails {
     pub(crate) holding: Holding,
     /// The revision that wrote the content that the process would receive now.
     pub(crate) current_revision: Option<u64>,
@@ -113,7 +113,7 @@ pub(crate) struct HeldConfig {
 /// A running process that holds a config.
 pub(crate) struct Holder<'a> {
     pub(crate) process: &'a ClientProcess,
-    pub(crate) configs: BTreeMap<GroupKey, HeldConfig>,
+    pub(crate) configs: BTreeMap<GroupKey, HoldingDetails>,
 }
 
 /// The processes at some addresses, and the reads that the usage records have from there.
@@ -164,7 +164,7 @@ impl RunningClients {
             for (item, used) in live_uses(process, self.now_ms) {
                 let selected = || item.config_key().filter(&is_selected);
                 if let Some(key) = keys.entry(item).or_insert_with(selected) {
-                    configs.insert(key.clone(), HeldConfig::from_use(used));
+                    configs.insert(key.clone(), HoldingDetails::from_use(used));
                 }
             }
             let mut past = assigned.by_process.remove(&index).unwrap_or_default();
@@ -184,7 +184,7 @@ impl RunningClients {
     }
 }
 
-impl HeldConfig {
+impl HoldingDetails {
     fn from_use(used: &ItemUse) -> Self {
         let revision = Some(used.held.revision).filter(|it| *it > 0);
         let version = VersionId { revision, md5: used.held.md5 };
@@ -266,7 +266,7 @@ impl<'a> ReadVersions<'a> {
         AssignedRead { read, is_shared }: AssignedRead<'_>,
         address: &str,
         gaps: &mut BTreeSet<HoldingGap>,
-    ) -> HeldConfig {
+    ) -> HoldingDetails {
         let labels = ClientLabels::new(address, "");
         let (expected, _) = self.node.store().resolve(key, || &labels);
         let current = expected.as_ref().map(ReadVersion::from);
@@ -291,7 +291,7 @@ impl<'a> ReadVersions<'a> {
         // As on a channel, the same content at a later revision is not a newer version.
         let is_same = matches!(state, HoldingState::Current | HoldingState::Gray);
         let version = VersionId { revision: read.revision, md5: md5.filter(|_| !is_shared) };
-        HeldConfig {
+        HoldingDetails {
             holding: Holding { state, mode: HoldingMode::MayHold, version },
             current_revision: if is_same { read.revision } else { current.map(|it| it.revision) },
             gray_release: gray_release.filter(|_| is_same),

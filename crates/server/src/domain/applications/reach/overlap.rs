@@ -1,7 +1,6 @@
 //! Finds the other definitions of the changed keys among the configs that one process holds.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::time::Instant;
 
 use quorate_core::key::GroupKey;
 use quorate_core::store::State;
@@ -12,6 +11,7 @@ use crate::domain::applications::held_version;
 use crate::domain::applications::model::holdings::{HolderGroup, HoldingMode, VersionId};
 use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::KeyDefinition;
+use crate::domain::operation::page_timer::PageTimer;
 
 /// Parses each held version once, however many applications hold it.
 pub(super) struct KeyOverlaps<'a> {
@@ -21,14 +21,18 @@ pub(super) struct KeyOverlaps<'a> {
     /// Each version's definitions of the keys in `changed_ids`.
     parsed: HashMap<(&'a GroupKey, VersionId), Result<Vec<KeyDefinition>, HoldingGap>>,
     bytes: usize,
-    deadline: Instant,
+    timer: &'a PageTimer<'a>,
 }
 
 impl<'a> KeyOverlaps<'a> {
-    pub(super) fn new(state: &'a State, change: &'a ChangeSummary, deadline: Instant) -> Self {
+    pub(super) fn new(
+        state: &'a State,
+        change: &'a ChangeSummary,
+        timer: &'a PageTimer<'a>,
+    ) -> Self {
         let ids = change.configs.values().flat_map(|it| it.keys.keys());
         let changed_ids = ids.map(String::as_str).collect();
-        Self { state, change, changed_ids, parsed: HashMap::new(), bytes: 0, deadline }
+        Self { state, change, changed_ids, parsed: HashMap::new(), bytes: 0, timer }
     }
 
     /// Returns the notes for one application, sorted by key. Blocking.
@@ -86,7 +90,7 @@ impl<'a> KeyOverlaps<'a> {
             if version == VersionId::ABSENT {
                 return Ok(Vec::new());
             }
-            if self.bytes > MAX_DEFINITION_BYTES || Instant::now() >= self.deadline {
+            if self.bytes > MAX_DEFINITION_BYTES || self.timer.is_over() {
                 return Err(HoldingGap::Limit);
             }
             let held = held_version::find(self.state, key, version);

@@ -1,7 +1,6 @@
 //! The change that the notes are about: a draft, stored revisions or a rollout.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use bytes::Bytes;
 use quorate_core::content::{ContentType, Md5};
@@ -15,6 +14,7 @@ use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions};
 use crate::domain::config::masking::versions::{self, VersionSelector};
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets, is_rules_key};
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::safe_changes::rollout::query;
 use crate::domain::safe_changes::rollout::storage::StoredRollout;
@@ -86,7 +86,7 @@ impl ReachSubject {
         caller: &Caller,
         groups: &[HolderGroup],
         gaps: &mut BTreeSet<HoldingGap>,
-        deadline: Instant,
+        timer: &PageTimer<'_>,
     ) -> ChangeSummary {
         let keys = self.all_keys(state);
         if keys.iter().any(|key| !caller.can(key, Action::Read) && caller.can_list_masked(key)) {
@@ -109,7 +109,7 @@ impl ReachSubject {
         }
         let mut bytes = 0;
         for (key, sides) in self.sides(state, rollout.as_ref(), &held) {
-            if bytes > MAX_DEFINITION_BYTES || Instant::now() >= deadline {
+            if bytes > MAX_DEFINITION_BYTES || timer.is_over() {
                 gaps.insert(HoldingGap::Limit);
                 break;
             }

@@ -26,20 +26,20 @@ use crate::domain::applications::reach::subject::{DraftContent, ReachSubject};
 use crate::domain::applications::received_keys::{self, ReceivedKeys};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::versions::VersionSelector;
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::safe_changes::rollout::query::find_visible;
 
 /// Reports the applications that a change does not reach.
 pub(crate) async fn of_change(request: NativeRequest) -> NativeResult<Json<ReachReport>> {
     let app = &request.app;
     let caller = request.caller().clone();
-    let deadline = app.deadline();
     let bytes = request.shared_body();
     let subject = body::parse_write(bytes.len(), move || parse_subject(&bytes)).await?;
     let named = match &subject {
         ReachSubject::Configs(keys) => keys.clone(),
         ReachSubject::Drafts(drafts) => drafts.iter().map(|(key, _)| key.clone()).collect(),
         ReachSubject::Rollout(id) => {
-            find_visible(&app.node, &caller, *id, deadline).await?;
+            find_visible(&app.node, &caller, *id, app.deadline()).await?;
             Vec::new()
         }
         // As in the history, the configs that the caller may not see are left out.
@@ -51,8 +51,8 @@ pub(crate) async fn of_change(request: NativeRequest) -> NativeResult<Json<Reach
     let state = request.snapshot();
     let holders = reach::find_holders(&app.node, &caller, &subject.keys(&state, &caller)).await;
     let holders = holders.map_err(survey_failed)?;
-    let report = app.scan_documents(move |_, _| {
-        reach::report(&state, &caller, &subject, holders, deadline.into_std())
+    let report = app.scan_documents(move |_, cancellation| {
+        reach::report(&state, &caller, &subject, holders, &PageTimer::start(cancellation))
     });
     let overloaded = |incomplete| ReachReport { incomplete, ..ReachReport::default() };
     request.reply(&or_incomplete(report.await, overloaded)?)
@@ -128,10 +128,9 @@ pub(crate) async fn keys(request: NativeRequest) -> NativeResult<Json<ReceivedKe
     let holders = clients::find_holders(&app.node, request.caller(), filter).await;
     let holders = holders.map_err(survey_failed)?;
     let state = request.snapshot();
-    let deadline = app.deadline().into_std();
-    let listed = app.scan_documents(move |app, _| {
+    let listed = app.scan_documents(move |app, cancellation| {
         let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
-        received_keys::list(&state, holders, auditor.as_ref(), deadline)
+        received_keys::list(&state, holders, auditor.as_ref(), &PageTimer::start(cancellation))
     });
     let overloaded = |incomplete| ReceivedKeys { incomplete, ..ReceivedKeys::default() };
     let listed = or_incomplete(listed.await, overloaded)?;

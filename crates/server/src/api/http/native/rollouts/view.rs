@@ -1,11 +1,10 @@
 //! Renders a rollout's record for a caller.
 
-use std::time::{Duration, Instant};
-
 use crate::api::native_types::rollout::{RolloutChangeView, RolloutView, RolloutWait};
 use crate::auth::{Action, Allowed, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::masking::{self, ContentDiff, NamespaceSecrets, RevealAuditor};
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::safe_changes::rollout::access::{counted_approvals, is_author_permitted};
 use crate::domain::safe_changes::rollout::actions::ActionContext;
 use crate::domain::safe_changes::rollout::decision::{StartDecision, WaitReason};
@@ -21,8 +20,8 @@ use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
 
 /// The total size of the diffs in one response after which no further diff is included.
 const MAX_DIFF_BYTES: usize = 32 << 20;
-/// The time after which the remaining changes get no diff either.
-const MAX_DIFF_TIME: Duration = Duration::from_secs(10);
+/// The number of turns in the work queue after which the remaining changes get no diff either.
+const MAX_DIFF_TURNS: usize = 5;
 
 /// Returns the view of a rollout in a list.
 pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
@@ -112,21 +111,40 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
     RolloutWait { code, message }
 }
 
-/// Adds each change's diff to a view: masked, or with an `auditor` as stored. Blocking.
+/// The diffs that a view has so far. They take several turns, so that other requests get the parser.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct DiffProgress {
+    changes: usize,
+    bytes: usize,
+    turns: usize,
+}
+
+impl DiffProgress {
+    pub(super) const fn is_finished(&self, view: &RolloutView) -> bool {
+        self.changes >= view.changes.len()
+            || self.bytes > MAX_DIFF_BYTES
+            || self.turns >= MAX_DIFF_TURNS
+    }
+}
+
+/// Adds the next changes' diffs to a view: masked, or with an `auditor` as stored. Blocking.
 pub(super) fn add_diffs(
     context: ActionContext<'_>,
     stored: &StoredRollout,
     auditor: Option<&RevealAuditor<'_>>,
     view: &mut RolloutView,
-) -> Result<(), RolloutError> {
+    mut progress: DiffProgress,
+    timer: &PageTimer<'_>,
+) -> Result<DiffProgress, RolloutError> {
     let ActionContext { state, caller, .. } = context;
     let rules = stored.rollout.keys().iter().position(|key| masking::is_rules_key(key.parts()));
     let rules = rules.and_then(|index| query::versions(state, stored).nth(index)??.after);
     let incoming =
         rules.map_or(NamespaceSecrets::None, |it| NamespaceSecrets::parse(&it.version.content));
     let versions = stored.rollout.keys().into_iter().zip(query::versions(state, stored));
-    let (started, mut bytes) = (Instant::now(), 0);
-    for (change, (key, versions)) in view.changes.iter_mut().zip(versions) {
+    progress.turns += 1;
+    for (change, (key, versions)) in view.changes.iter_mut().zip(versions).skip(progress.changes) {
+        progress.changes += 1;
         let Some(versions) = versions else { continue };
         let before = versions.before.as_ref().map(|side| &side.version);
         let after = versions.after.as_ref().map(|side| &side.version);
@@ -137,12 +155,13 @@ pub(super) fn add_diffs(
         } else {
             masking::diff(state, &incoming, caller, &caller.authorize_masked(key)?, before, after)
         };
-        bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
+        progress.bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
         (change.diff, change.metadata) = (Some(diff), versions.metadata_changes());
-        bytes += change.metadata.iter().map(|it| it.before.len() + it.after.len()).sum::<usize>();
-        if bytes > MAX_DIFF_BYTES || started.elapsed() > MAX_DIFF_TIME {
+        progress.bytes +=
+            change.metadata.iter().map(|it| it.before.len() + it.after.len()).sum::<usize>();
+        if progress.bytes > MAX_DIFF_BYTES || timer.is_over() {
             break;
         }
     }
-    Ok(())
+    Ok(progress)
 }

@@ -90,7 +90,7 @@ impl FileWriter {
     }
 
     fn yaml_scalar(&mut self, text: &str, indent: &str, is_flow: bool) -> String {
-        let is_plain = !text.starts_with(['[', '!']) && !(is_flow && text.contains(','));
+        let is_plain = !(text.starts_with(['[', '!']) || is_flow && text.contains(','));
         match self.below(5) {
             0 => self.quoted(Yaml, text),
             1 if is_plain => text.replace(" long", &format!("\n{indent}  long")),
@@ -120,7 +120,9 @@ impl FileWriter {
         match node {
             Node::List(_) if is_inner_flow => format!(" [{}]", entries.join(",").trim_start()),
             _ if is_inner_flow => format!(" {{{}}}", entries.join(", ")),
-            _ => entries.iter().flat_map(|it| ["\n", indent, it]).collect(),
+            Node::Text(_) | Node::List(_) | Node::Mapping(_) => {
+                entries.iter().flat_map(|it| ["\n", indent, it]).collect()
+            }
         }
     }
 
@@ -147,7 +149,7 @@ impl FileWriter {
                     1 => value.replace("3306", "33\\\n  06"),
                     _ => value,
                 };
-                let key = path[1..].replace(".[", "[").replace(':', r"\:");
+                let key = path.get(1..).unwrap().replace(".[", "[").replace(':', r"\:");
                 let letter = ["s", "s", r"\u0073"][self.below(3)];
                 format!("{}={value}\n", key.replace('s', letter))
             }
@@ -177,7 +179,7 @@ impl FileWriter {
                         Node::Mapping(inner) if *name == "pool" && self.below(2) == 0 => {
                             ("pool.size", &inner[0].1)
                         }
-                        _ => (*name, node),
+                        Node::Text(_) | Node::List(_) | Node::Mapping(_) => (*name, node),
                     };
                     let key = self.quoted(format, name);
                     format!("{key}{sign} {}", self.braces(format, node, false))
@@ -185,7 +187,7 @@ impl FileWriter {
                 match format {
                     Toml if is_root => entries.join("\n"),
                     Toml => format!("{{{}}}", entries.join(", ")),
-                    _ => format!("{{{}}}", entries.join(",\n")),
+                    Yaml | Properties | Json | Xml => format!("{{{}}}", entries.join(",\n")),
                 }
             }
         }
@@ -209,7 +211,7 @@ impl FileWriter {
             let root = if is_list && format != Toml { self.rules() } else { self.document() };
             return match format {
                 Yaml => self.yaml(&root, "", false, false),
-                _ => self.braces(format, &root, true),
+                Properties | Json | Toml | Xml => self.braces(format, &root, true),
             };
         }
         let first = self.below(3);

@@ -90,15 +90,15 @@ pub(super) fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
         let mut causes = BTreeSet::new();
         let mut first_denial = None;
         for finding in own {
-            causes.insert(match finding {
-                ClientFinding::LoginFailed { user, .. } => {
-                    failures.of_user(user).unwrap_or(finding)
-                }
+            let cause = if let ClientFinding::LoginFailed { user, .. } = finding {
+                failures.of_user(user).unwrap_or(finding)
+            } else if matches!(finding, ClientFinding::Denied { user, .. } if user.is_empty()) {
                 // Each resource would repeat that the client needs a credential.
-                ClientFinding::Denied { user, .. } if user.is_empty() => *first_denial
-                    .get_or_insert_with(|| failures.of_client(group).unwrap_or(finding)),
-                _ => finding,
-            });
+                *first_denial.get_or_insert_with(|| failures.of_client(group).unwrap_or(finding))
+            } else {
+                finding
+            };
+            causes.insert(cause);
         }
         causes.into_iter().for_each(|cause| affected.entry(cause).or_default().push(group));
     }

@@ -164,6 +164,36 @@ async fn read_of_restarted_replica_does_not_make_its_neighbor_current() {
 }
 
 #[tokio::test]
+async fn views_agree_on_stuck_poller_and_on_reader_that_found_nothing() {
+    let auth = AuthCluster::start(1).await;
+    let mut early = connect(&auth, 1, "early").await;
+    early.read(SHARED).await;
+    let first = publish(&auth, SHARED, SHARED_TEXT).await;
+    assert_eq!(others(&auth).await, json!([["early", "outdated", null]]));
+    let expected = json!(["outdated", null]);
+    assert_eq!(other_views(&auth, auth.token("dev"), "early").await, [expected.clone(), expected]);
+
+    let client = auth.cluster.client(0);
+    let headers = [
+        ("Client-AppName", "stuck"),
+        ("accessToken", auth.token("dev")),
+        ("Long-Pulling-Timeout", "30000"),
+    ];
+    let read = "/nacos/v1/cs/configs?tenant=dev&group=G&dataId=shared.yaml";
+    assert_eq!(client.get_with(read, &headers).await.unwrap().status, 200);
+    publish(&auth, SHARED, "a: 2").await;
+    let md5 = quorate_core::content::Md5::compute(SHARED_TEXT.as_bytes());
+    let form = format!("Listening-Configs=shared.yaml%02G%02{md5}%02dev%01");
+    // The poll returns at once, and the client does not read again.
+    client.post_form("/nacos/v1/cs/configs/listener", &headers, &form).await.unwrap();
+    assert_eq!(others(&auth).await[0], json!(["stuck", "outdated", first]));
+    let expected = json!(["outdated", first]);
+    assert_eq!(other_views(&auth, auth.token("dev"), "stuck").await, [expected.clone(), expected]);
+    let page = admin_ok(&auth.cluster, &["client", "show", "stuck"]).await;
+    assert!(!page.contains("does not listen"), "{page}");
+}
+
+#[tokio::test]
 async fn keys_are_marked_partial_by_permissions_alone() {
     let auth = AuthCluster::start(1).await;
     let reader = auth.add_user("auditor", "*:*:*", "r").await;

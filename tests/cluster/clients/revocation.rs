@@ -184,6 +184,33 @@ async fn doctor_reports_invalid_credential_once_with_its_clients() {
 }
 
 #[tokio::test]
+async fn doctor_links_retries_without_sdk_only_by_application_name() {
+    let auth = AuthCluster::start(1).await;
+    let node = &auth.cluster.nodes()[0];
+    let open =
+        async |name, token| SdkConnection::open_as("own", node, "127.0.5.1", name, token).await;
+    let mut web = open("web", auth.token("dev")).await;
+    web.listen(&["dev/g/a"]).await;
+    let disable = admin_ok(&auth.cluster, &["user", "disable", "dev"]);
+    tokio::join!(web.stay_connected(), disable);
+    let codes = async || {
+        let report = get(&auth, "problems").await;
+        report["problems"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["code"].clone())
+            .collect::<Value>()
+    };
+    let mut retry = open("web", "").await;
+    retry.read("dev/g/a").await;
+    wait_until_eq(json!(["client_login_failed"]), codes).await;
+    let mut unnamed = open("", "").await;
+    unnamed.read("dev/g/b").await;
+    wait_until_eq(json!(["client_login_failed", "client_denied"]), codes).await;
+}
+
+#[tokio::test]
 async fn password_change_is_explained_as_revocation() {
     check_explanation(&["user", "password", "dev", "--generate"]).await;
 }

@@ -90,7 +90,7 @@ async fn history_lists_keys_without_confirming_guesses() {
         .skip(1)
         .map(|it| Vec::from_iter(it.split_whitespace().skip(2)).join(" "));
     assert_eq!(Vec::from_iter(rows), ["dev max-size changed 2 1 load", "nacos max-size added 1 -"]);
-    assert!(output.stderr.contains("which created the configuration"), "{output:#?}");
+    assert!(!output.stderr.contains("retained history"), "{output:#?}");
     assert!(!masked.cli("viewer", &format!("{command} --reveal")).await.success);
     assert!(!masked.cli("writer", command).await.success);
     let all = masked.cli("viewer", "config history -n dev").await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::document::format::DocumentFormat::{self, Json, Properties, Toml, Yaml};
+use quorate::document::format::DocumentFormat::{self, Json, Properties, Toml, Xml, Yaml};
 use quorate::document::lookup;
 use serde_json::{Value, json};
 

@@ -62,6 +62,7 @@ export const REACH = {
   receivedRepeated: ["Several definitions", "多个定义"],
   receivedFilter: ["Filter by key, in any spelling", "筛选配置项，不限写法"],
   receivedRefresh: ["Refresh", "刷新"],
+  receivedContent_absent: ["The configuration did not exist at the last read.", "最近读取时配置不存在。"],
   receivedContent_noKeys: ["This format has no keys.", "此格式没有配置项。"],
   receivedContent_hidden: ["The keys are not listed.", "配置项未列出。"],
   receivedContent_unknown: ["The keys are unknown, because this version is not stored.", "此版本不再保留，配置项未知。"],

@@ -156,18 +156,23 @@ fn combine(
             facts.state = Some(HoldingState::new(client.is_current, facts.gray_release.as_deref()));
         }
         let mut holders = running.holders(node, |key| *key == *query.key, &mut gaps);
-        holders.retain(|it| !listed.contains(&std::ptr::from_ref(it.process)));
+        let is_listed = |it: &mut Holder<'_>| listed.contains_key(&std::ptr::from_ref(it.process));
+        for Holder { process, configs } in holders.extract_if(.., is_listed) {
+            let revision = configs.get(&*query.key).and_then(|it| it.holding.version.revision);
+            let row = listed.get(&std::ptr::from_ref(process)).and_then(|at| facts.get_mut(*at));
+            row.into_iter().for_each(|row| row.revision = row.revision.or(revision));
+        }
         count(viewer, &query, &facts, &holders, running)
     });
     DescribedListeners { listeners: listeners.into_iter().zip(facts).collect(), known, gaps }
 }
 
-/// Returns the facts about each listener, and the processes to which the listeners belong.
+/// Returns the facts about each listener, and the index of a listener of each process that has one.
 fn find_facts(
     viewer: &Caller,
     listeners: &[ConfigListener],
     running: &RunningClients,
-) -> (Vec<ListenerFacts>, HashSet<*const ClientProcess>) {
+) -> (Vec<ListenerFacts>, HashMap<*const ClientProcess, usize>) {
     let configs: HashSet<_> = listeners.iter().map(|it| ItemName::new(&it.key)).collect();
     let mut known = HashMap::<_, Vec<_>>::new();
     for process in &running.processes {
@@ -187,7 +192,7 @@ fn find_facts(
     // An open channel is the better match, and the search starts at the end.
     known.values_mut().for_each(|all| all.sort_by_key(|it| it.3));
     let mut all = Vec::new();
-    let mut listed = HashSet::new();
+    let mut listed = HashMap::new();
     for ConfigListener { key, node, client } in listeners {
         let sender = ClientIdentity::new(&client.address, &client.app, "", "");
         let config = ItemName::new(key);
@@ -200,7 +205,7 @@ fn find_facts(
             .or_else(|| candidates.iter().rposition(|it| *it.0 == config));
         let (used, process) = at.map(|at| candidates.remove(at)).map(|it| (it.1, it.2)).unzip();
         let (name, name_source) = process.map_or_else(|| sender.name([]), |it| it.name(viewer));
-        listed.extend(process.map(std::ptr::from_ref));
+        listed.extend(process.map(|it| (std::ptr::from_ref(it), all.len())));
         all.push(ListenerFacts {
             application: name.to_owned(),
             name_source,

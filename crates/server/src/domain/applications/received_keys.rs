@@ -85,6 +85,8 @@ pub enum ReceivedContent {
     NoKeys,
     /// The keys cannot be shown.
     Hidden,
+    /// The config did not exist when the clients read it.
+    Absent,
     /// The version is no longer stored.
     #[default]
     #[serde(other)]
@@ -123,7 +125,7 @@ pub(crate) fn list(
     timer: &PageTimer<'_>,
 ) -> ReceivedKeys {
     for group in &mut groups {
-        group.configs.retain(|_, holding| holding.version != VersionId::ABSENT);
+        group.configs.retain(|_, holding| !holding.is_empty());
     }
     groups.retain(|group| !group.configs.is_empty());
     gaps.extend((groups.len() > MAX_GROUPS).then_some(HoldingGap::Limit));
@@ -172,6 +174,9 @@ fn read(
         is_listening: mode == HoldingMode::Listens,
         ..ReceivedConfig::default()
     };
+    if version == VersionId::ABSENT {
+        return (ReceivedConfig { content: ReceivedContent::Absent, ..config }, Vec::new());
+    }
     let Some(found) = held_version::find(state, key, version) else {
         return (config, Vec::new());
     };

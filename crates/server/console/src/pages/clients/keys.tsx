@@ -51,10 +51,12 @@ function HeldRow({ config }: { config: HeldConfig }): JSX.Element {
       <td>
         <ConfigLink {...config} />
       </td>
-      <td data-label={t("changeRevision")}>{revision ?? t("holding_unknown")}</td>
+      <td data-label={t("changeRevision")}>{revision ?? (content === "absent" ? "–" : t("holding_unknown"))}</td>
       <td class="grow">
         <Status tone={state ? HOLDING_TONES[state] : "neutral"}>{facts.filter(Boolean).join(" · ")}</Status>
-        {lastReadMs !== null && <small class="cell-note">{describeRead(revision, lastReadMs)}</small>}
+        {lastReadMs !== null && content !== "absent" && (
+          <small class="cell-note">{describeRead(revision, lastReadMs)}</small>
+        )}
         {content !== "listed" && (
           <small class="cell-note">
             {/* The general reasons speak of masking, but two of them also apply to a config that is not masked. */}

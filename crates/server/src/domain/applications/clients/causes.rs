@@ -153,6 +153,11 @@ impl<'a> CredentialFailures<'a> {
         let name = &*group.identity.application;
         let user = origins(group).find_map(|origin| {
             let users = self.users.get(&origin)?;
+            let [_, language] = origin;
+            if language.is_empty() {
+                // Without an SDK, only a name links two requests.
+                return users.get(name).filter(|_| !name.is_empty());
+            }
             let (last_name, last_user) = users.last_key_value()?;
             users.get(name).or((name.is_empty() || last_name.is_empty()).then_some(last_user))
         });
@@ -160,12 +165,12 @@ impl<'a> CredentialFailures<'a> {
     }
 }
 
-/// Iterates over the addresses of an SDK's client, each with the SDK's language.
+/// Iterates over the addresses of a client, each with its SDK's language, which can be empty.
 fn origins(group: &ClientGroup) -> impl Iterator<Item = [&str; 2]> {
     let language = sdk::language(&group.identity.sdk);
     let addresses = group.channels.iter().flat_map(|it| it.addresses());
     let addresses = addresses.chain([&*group.identity.address]);
-    addresses.filter(|_| !language.is_empty()).map(move |address| [address, language])
+    addresses.map(move |address| [address, language])
 }
 
 /// Removes the rows that are only further attempts of another client in the list. It keeps the

@@ -29,9 +29,7 @@ pub(super) fn add(groups: &mut [ClientGroup], holders: &[Holder<'_>]) {
             }
         }
         for (name, held) in held.into_iter().filter(|(_, it)| !it.holding.is_empty()) {
-            let listens = held.holding.mode == HoldingMode::Listens;
-            let relation = if listens { ItemRelation::Listens } else { ItemRelation::Reads };
-            let mut item = ClientItem::new(name, relation, ItemStatus::Ok);
+            let mut item = ClientItem::new(name, ItemRelation::Reads, ItemStatus::Ok);
             set_version(&mut item, held);
             items.push(item);
         }
@@ -41,6 +39,10 @@ pub(super) fn add(groups: &mut [ClientGroup], holders: &[Holder<'_>]) {
 }
 
 fn set_version(item: &mut ClientItem, held: &HoldingDetails) {
+    // The client list omits an HTTP client's listeners between two polls.
+    if held.holding.mode == HoldingMode::Listens {
+        item.relation = ItemRelation::Listens;
+    }
     item.state = Some(held.holding.state).filter(|_| !held.holding.is_empty());
     item.revision = held.holding.version.revision;
     item.current_revision = held.current_revision;

@@ -164,7 +164,13 @@ impl RunningClients {
             for (item, used) in live_uses(process, self.now_ms) {
                 let selected = || item.config_key().filter(&is_selected);
                 if let Some(key) = keys.entry(item).or_insert_with(selected) {
-                    configs.insert(key.clone(), HoldingDetails::from_use(used));
+                    let mut held = HoldingDetails::from_use(used);
+                    // A listener that has not read on this channel has sent only an MD5.
+                    if let VersionId { revision: None, md5: Some(_) } = held.holding.version {
+                        let stored = history.find(key, held.holding.version, gaps);
+                        held.holding.version = stored.unwrap_or(held.holding.version);
+                    }
+                    configs.insert(key.clone(), held);
                 }
             }
             let mut past = assigned.by_process.remove(&index).unwrap_or_default();
@@ -228,34 +234,35 @@ fn live_uses(process: &ClientProcess, now_ms: u64) -> BTreeMap<&ItemName, &ItemU
     all
 }
 
-/// Finds the content of recorded reads. A record has only the revision, and a rollback gives the
-/// same content another one.
+/// Finds the versions that clients have received. A usage record has only the revision, and a
+/// rollback gives the same content another one.
 struct ReadVersions<'a> {
     node: &'a Node,
     state: State,
-    md5s: HashMap<(GroupKey, u64), Option<[u8; 16]>>,
+    found: HashMap<(GroupKey, VersionId), Option<VersionId>>,
     deadline: Instant,
 }
 
 impl<'a> ReadVersions<'a> {
     fn new(node: &'a Node) -> Self {
         let deadline = Instant::now() + MAX_HISTORY_TIME;
-        Self { node, state: node.store().snapshot(), md5s: HashMap::new(), deadline }
+        Self { node, state: node.store().snapshot(), found: HashMap::new(), deadline }
     }
 
-    /// Returns the MD5 of a version, if it is still stored.
-    fn md5(
+    /// Returns the revision and the MD5 of a version of which one is known, if it is still stored.
+    fn find(
         &mut self,
         key: &GroupKey,
-        revision: u64,
+        version: VersionId,
         gaps: &mut BTreeSet<HoldingGap>,
-    ) -> Option<[u8; 16]> {
-        *self.md5s.entry((key.clone(), revision)).or_insert_with(|| {
+    ) -> Option<VersionId> {
+        *self.found.entry((key.clone(), version)).or_insert_with(|| {
             if Instant::now() >= self.deadline {
                 gaps.insert(HoldingGap::Limit);
                 return None;
             }
-            Some(versions::received(&self.state, key, Some(revision), None)?.md5.0)
+            let stored = versions::received(&self.state, key, version.revision, version.md5)?;
+            Some(VersionId { revision: Some(stored.metadata.revision), md5: Some(stored.md5.0) })
         })
     }
 
@@ -272,7 +279,9 @@ impl<'a> ReadVersions<'a> {
         let current = expected.as_ref().map(ReadVersion::from);
         let md5 = read.revision.and_then(|revision| match current {
             Some(current) if current.revision == revision => Some(current.md5.0),
-            Some(_) | None => self.md5(key, revision, gaps),
+            Some(_) | None => {
+                self.find(key, VersionId { revision: Some(revision), md5: None }, gaps)?.md5
+            }
         });
         let is_expected = md5 == current.map(|it| it.md5.0);
         let gray_release = match &expected {

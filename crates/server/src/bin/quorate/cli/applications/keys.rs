@@ -58,7 +58,8 @@ fn format_group(ReceiverGroup { application, addresses, configs, keys }: &Receiv
     let mut text = table(&[row([format!("{application}: {clients} at {}", shown.join(", "))])]);
     let mut lines = vec![row(["CONFIGURATION", "REVISION", "STATUS"])];
     for it in configs {
-        let revision = it.revision.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+        let missing = if it.content == ReceivedContent::Absent { "-" } else { "unknown" };
+        let revision = it.revision.map_or_else(|| missing.to_owned(), |it| it.to_string());
         lines.push(row([config_name(&it.config), revision, status(it)]));
     }
     text += &table(&lines);
@@ -84,6 +85,7 @@ fn status(config: &ReceivedConfig) -> String {
             Some("keys not listed, because it is too large".to_owned())
         }
         (_, Some(reason)) => Some(format!("keys not listed, because {}", reason.explanation())),
+        (ReceivedContent::Absent, _) => Some("it did not exist at the last read".to_owned()),
         (ReceivedContent::NoKeys, _) => Some("its format has no keys".to_owned()),
         (ReceivedContent::Unknown, _) => {
             Some("keys unknown, because this version is not stored".to_owned())

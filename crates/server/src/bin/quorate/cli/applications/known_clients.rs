@@ -108,20 +108,20 @@ fn rows(page: &ConfigListenerPage) -> Vec<Vec<String>> {
 
 fn summary(name: &ResourceName, page: &ConfigListenerPage) -> Vec<String> {
     let mut lines = Vec::new();
-    let listeners = pluralize(page.total, "listener");
     if page.is_missing {
+        let listeners = pluralize(page.total, "listener");
         let hint = page.suggestion.as_ref().map(|it| format!("; {}", it.hint(&name.name)));
         let hint = hint.unwrap_or_default();
         lines.push(format!("configuration {name} does not exist ({listeners}){hint}"));
     }
     let Some(KnownClients { current, outdated, gray, unknown, others, total_others }) = &page.known
     else {
-        let text = format!("{} of {listeners} have the current content", page.current);
+        let text = format!("{} of {} listeners have the current content", page.current, page.total);
         lines.extend((!page.is_missing).then_some(text));
         return lines;
     };
     let total = page.total + total_others;
-    if !page.is_missing {
+    if !page.is_missing || outdated + unknown > 0 {
         lines.push(format!(
             "{}: {current} current, {outdated} outdated, {gray} on a gray release, {unknown} unknown",
             pluralize(total, "known running client")

@@ -37,7 +37,7 @@ pub(in crate::cli::config) async fn changes(
     let deleted = if only_deleted { "removed=true&" } else { "" };
     let FetchedHistory { list: RowList { rows, is_truncated }, oldest, .. } =
         fetch(ctx, &format!("{filter}{deleted}keys=true"), limit).await?;
-    if let Some(oldest) = oldest.filter(|it| !it.is_creation && !is_truncated) {
+    if let Some(oldest) = oldest.filter(|_| !is_truncated) {
         note_start(oldest);
     }
     Ok(ctx.format_rows(&rows, |rows| {
@@ -159,16 +159,15 @@ async fn fetch(ctx: &CommandContext, query: &str, limit: usize) -> Result<Fetche
     Ok(FetchedHistory { list, oldest, skipped })
 }
 
+/// Says that earlier changes are missing, unless the history begins with the creation.
 fn note_start(OldestChange { revision, time, is_creation }: OldestChange) {
-    let rest = if is_creation {
-        ", which created the configuration"
-    } else {
-        "; earlier changes are no longer stored"
-    };
-    print_error(&format!(
-        "note: the retained history goes back to revision {revision} at {}{rest}",
-        iso8601(time)
-    ));
+    if !is_creation {
+        print_error(&format!(
+            "note: the retained history goes back to revision {revision} at {}; earlier changes are \
+             no longer stored",
+            iso8601(time)
+        ));
+    }
 }
 
 fn cell(text: Option<&str>) -> String {

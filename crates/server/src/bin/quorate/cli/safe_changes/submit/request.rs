@@ -63,8 +63,9 @@ impl Accepted {
             Self::Rollout { view, .. } => (&view.warnings, Some(view.required_approvals)),
         };
         let mut notes: Vec<_> = warnings.iter().map(|it| format!("warning: {it}")).collect();
+        // After the write, there is nothing to act on.
         if let Self::Result(result) = self
-            && let Some(id) = result.reverted_rollout
+            && let Some(id) = result.reverted_rollout.filter(|_| is_dry_run)
         {
             notes.push(format!("note: this is the revert of rollout {id}, which no policy blocks"));
         }

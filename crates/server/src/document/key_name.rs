@@ -34,6 +34,13 @@ impl MatchMode {
         }
     }
 
+    /// Returns whether a path's segment has a name's `spelling`. Spring names YAML's key `404` `[404]`.
+    fn is_same(self, spelling: &str, segment: &str) -> bool {
+        let is_numeric_key = self == Self::Exact(DocumentFormat::Yaml) && is_number(segment);
+        self.spelling(segment) == spelling
+            || is_numeric_key && key_path::between_brackets(spelling) == Some(segment)
+    }
+
     fn is_index(self, segment: &str) -> bool {
         if self == Self::Loose { is_number(segment) } else { key_path::is_index(segment) }
     }
@@ -181,7 +188,7 @@ impl KeyMatcher {
                 !is_skipped
             });
             let Some(segment) = segment else { return Some((KeyRelation::Child, end)) };
-            if self.mode.spelling(segment) != **own {
+            if !self.mode.is_same(own, segment) {
                 return None;
             }
             end = offset_in(path, segment) + segment.len();

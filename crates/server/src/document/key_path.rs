@@ -45,7 +45,7 @@ pub(super) fn unquoted(path: &str) -> String {
     Vec::<String>::from_iter(names).join(".")
 }
 
-fn between_brackets(segment: &str) -> Option<&str> {
+pub(super) fn between_brackets(segment: &str) -> Option<&str> {
     segment.strip_prefix('[')?.strip_suffix(']')
 }
 
@@ -111,6 +111,12 @@ pub(super) fn letters(word: &str) -> Cow<'_, str> {
 /// Returns the [`letters`] of each word, with dots between them.
 pub(crate) fn loose(path: &str) -> String {
     Vec::from_iter(words(path).map(letters)).join(".")
+}
+
+/// Returns a path in a form that is equal for the spellings that Spring binds to one entry of a map,
+/// such as `m[a.b]` and `m.a.b`.
+pub(crate) fn map_entry(path: &str) -> String {
+    Vec::from_iter(words(path)).join(".")
 }
 
 /// Returns a path without case and without anything that some framework takes for a separator.

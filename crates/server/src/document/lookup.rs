@@ -42,7 +42,7 @@ pub enum LookupError {
     SharedDocument(String),
     #[error("the key holds a list or a mapping; name one value in it, such as {0:?}")]
     Collection(String),
-    #[error("the path has an empty name, or more than {MAX_PATH_PARTS} names")]
+    #[error("the path has an empty name, an unclosed bracket, or more than {MAX_PATH_PARTS} names")]
     Path,
     #[error("the key cannot be written, for example because its parent is a value or an alias")]
     Unwritable,
@@ -164,6 +164,14 @@ fn read(keyed: &KeyedText, name: &KeyMatcher) -> Result<Value, LookupError> {
     }
     if found.is_empty() {
         let all = Vec::from_iter(scalars(keyed));
+        let entry = key_path::map_entry(path);
+        let is_entry = |it: &&NamedScalar<'_>| {
+            key_path::map_entry(&it.path) == entry
+                && last.get(&bound(it)) == Some(&it.value.document)
+        };
+        if let Some(it) = all.iter().filter(|_| format.has_spring_keys()).rfind(is_entry) {
+            return Ok(it.part.value.clone().into());
+        }
         let other = others.first().map(|it| it.key.with_path(path));
         let other = other.or_else(|| similar(format, &all, path).next().map(NamedScalar::name));
         return Err(other.map_or(LookupError::Missing, |it| LookupError::Similar(it.to_string())));
@@ -318,6 +326,10 @@ fn new_key(
     format: DocumentFormat,
     key: &ProfileKey,
 ) -> Result<(ProfileKey, Vec<KeyLevel>), LookupError> {
+    // The command line is split at the first `=`, even between brackets.
+    if key.path.matches('[').count() > key.path.matches(']').count() {
+        return Err(LookupError::Path);
+    }
     let (mut path, mut levels, mut is_enclosed) = (String::new(), Vec::new(), false);
     let names = key.path.split(|it| {
         is_enclosed ^= matches!(it, '"' | '[' | ']');

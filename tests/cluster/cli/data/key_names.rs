@@ -181,3 +181,42 @@ async fn names_in_brackets_are_literal() {
     assert!(tenants.lines().all(|it| read.contains(it)), "{read}");
     cli.fails("config set a.yml tenants.t-1=z", "did you mean").await;
 }
+
+#[tokio::test]
+async fn spellings_of_one_map_entry_are_read_and_protected() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    cli.publish("a.yml", "m:\n  \"[k.x]\": v1\n  \"[t-1]\": v2\ncodes:\n  404: nf\n").await;
+    assert_eq!(cli.ok("config get a.yml --key m.k.x").await, "v1\n");
+    Cli::check(&cli.run("config get a.yml --key m[t_1]", "").await, 1, "does not exist");
+    cli.ok("config replace nf zz --key codes[404] --yes").await;
+    assert_eq!(cli.ok("config get a.yml --key codes.404").await, "zz\n");
+
+    for (kind, source, target, expected) in [
+        ("properties", "m[a.b]=new\nm[t-1]=1\n", "m.a.b=own\nm[t_1]=2\n", "m[t-1]"),
+        (
+            "json",
+            r#"{"log": {"default": "new", "b": 1}}"#,
+            r#"{"log": {"Default": "own"}}"#,
+            "\"b\"",
+        ),
+    ] {
+        cli.publish(&format!("from.{kind}"), source).await;
+        cli.publish(&format!("to.{kind}"), target).await;
+        let output = cli.run(&format!("config promote from.{kind} to.{kind} --yes"), "").await;
+        Cli::check(&output, 0, "may override");
+        let result = cli.ok(&format!("config get to.{kind}")).await;
+        assert!(!result.contains("new") && result.contains(expected), "{result}");
+    }
+}
+
+#[tokio::test]
+async fn set_reports_overwritten_key_and_refuses_half_a_name() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    cli.publish("a.json", r#"{"t": {"[t-1]": "x"}}"#).await;
+    let output = cli.ok(r#"config set a.json t."[t-1]"=y"#).await;
+    assert!(output.starts_with("changed "), "{output}");
+    cli.publish("a.properties", "q[a\\=b]=eq\n").await;
+    Cli::check(&cli.run("config set a.properties q[a=b]=new", "").await, 1, "unclosed bracket");
+}

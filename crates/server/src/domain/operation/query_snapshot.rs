@@ -6,6 +6,7 @@ use quorate_raft::node::Node;
 
 /// A snapshot of the state. A protocol handler can read only its revision, and passes it to the
 /// operations, which check access.
+#[derive(Clone)]
 pub(crate) struct QuerySnapshot {
     pub(in crate::domain) state: State,
 }

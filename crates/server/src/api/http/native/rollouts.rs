@@ -263,8 +263,8 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
     let rollout = query::find_visible(&app.node, &caller, id, app.deadline()).await?;
     let live = app.rollouts.gates(&app.node, &rollout).await;
     let redelivery = recovery::redelivery(&app.node, &caller, id).await;
-    let state = app.node.store().snapshot();
-    let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+    let state = request.snapshot();
+    let context = ActionContext::new(&app.node, &state, &caller);
     // The rollout may have advanced while the leader was queried.
     let stored = context.find(id)?;
     let warnings = affected::by_rollout(&app.node, &caller, id);
@@ -279,7 +279,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
         let caller = caller.clone();
         let actor = is_revealed.then(|| request.actor());
         let turn = app.scan_documents(move |app, cancellation| {
-            let context = ActionContext { node: &app.node, state: &state, caller: &caller };
+            let context = ActionContext::new(&app.node, &state, &caller);
             let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
             let timer = PageTimer::start(cancellation);
             let stored = context.find(id)?;

@@ -4,10 +4,11 @@
 use std::collections::HashSet;
 
 use crate::document::format::DocumentFormat;
+use crate::document::key_path;
 use crate::document::keys::KeyedText;
 use crate::document::profiles::ProfileKey;
 
-/// The target's values that an added key could override, by [`DocumentFormat::bound_name`].
+/// The target's values that an added key could override, by each of their [`names`].
 pub(super) struct OverridableNames {
     format: DocumentFormat,
     by_default: HashSet<String>,
@@ -19,16 +20,16 @@ impl OverridableNames {
         let (mut by_default, mut by_profile) = (HashSet::new(), HashSet::new());
         let last_default = target.profiles.iter().rposition(String::is_empty);
         for (key, value) in &target.values {
-            let name = target.format.bound_name(&key.path);
+            let names = names(target.format, &key.path);
             let (is_default, shared) = (key.profile.is_empty(), source.values.get(key));
             // A default overrides another spelling of itself, and the profiles above its document.
             let is_above = last_default.is_some_and(|it| value.document < it);
             if is_default && shared.is_none() || !is_default && is_above {
-                by_default.insert(name.clone());
+                by_default.extend(names.clone());
             }
             // A default that both sides share is not the target's own value.
             if !is_default || shared != Some(value) {
-                by_profile.insert(name);
+                by_profile.extend(names);
             }
         }
         Self { format: target.format, by_default, by_profile }
@@ -36,7 +37,15 @@ impl OverridableNames {
 
     /// Returns whether adding `key` may override a value.
     pub(super) fn is_affected_by(&self, key: &ProfileKey) -> bool {
-        let names = if key.profile.is_empty() { &self.by_default } else { &self.by_profile };
-        names.contains(&self.format.bound_name(&key.path))
+        let known = if key.profile.is_empty() { &self.by_default } else { &self.by_profile };
+        names(self.format, &key.path).iter().any(|it| known.contains(it))
     }
+}
+
+/// Returns the forms in which an application can take another key for this one. Spring binds a key
+/// to a property or to an entry of a map, and .NET ignores the case of a JSON key.
+fn names(format: DocumentFormat, path: &str) -> [String; 2] {
+    let other =
+        if format.has_spring_keys() { key_path::map_entry(path) } else { path.to_lowercase() };
+    [format.bound_name(path), other]
 }

@@ -29,6 +29,7 @@ use crate::domain::operation::propose::{
     DELIVERY_LEVEL, WriteMode, check_level, compare_and_set, predict_reply, reply_to_result,
     require_level,
 };
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
 use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
@@ -85,7 +86,15 @@ pub(crate) struct ActionContext<'a> {
     pub(crate) caller: &'a Caller,
 }
 
-impl ActionContext<'_> {
+impl<'c> ActionContext<'c> {
+    pub(crate) const fn new(
+        node: &'c Node,
+        snapshot: &'c QuerySnapshot,
+        caller: &'c Caller,
+    ) -> Self {
+        Self { node, state: &snapshot.state, caller }
+    }
+
     /// Calls `read` with the caller's view of this node's current state.
     pub(crate) fn with_current<T>(
         node: &Node,

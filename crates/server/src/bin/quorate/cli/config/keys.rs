@@ -107,8 +107,8 @@ pub(super) fn set(
             )
         }));
         if content != edited.content {
-            let had_value =
-                lookup::get(format, &edited.content, key).is_ok_and(|it| it.is_string());
+            let get = |name| lookup::get(format, &edited.content, name);
+            let had_value = get(key).or_else(|_| get(&written)).is_ok_and(|it| it.is_string());
             let keys = if had_value { &mut edited.changed } else { &mut edited.added };
             keys.push(written);
             edited.content = content;

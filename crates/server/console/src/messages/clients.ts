@@ -17,7 +17,7 @@ export const CLIENTS = {
   ],
   clientsOverloaded: [
     "The node is too busy to list the clients. Try again in a moment.",
-    "节点繁忙，暂时无法列出客户端。请稍后重试。",
+    "节点繁忙，请稍后重试。",
   ],
   clientsPrevious: ["Previous page", "上一页"],
   clientsNext: ["Next page", "下一页"],

@@ -163,7 +163,7 @@ export const COMMON = {
   ],
   searchBlocked: [
     "The search was not accepted. A proxy must allow POST /quorate/v1/search.",
-    "搜索请求未被接受。代理必须允许 POST /quorate/v1/search。",
+    "搜索被拒绝。代理必须允许 POST /quorate/v1/search。",
   ],
   searchPartial: ["Configurations that you cannot read were not searched.", "你无权读取的配置未被搜索。"],
   searchServiceLimit: ["Only the first {n} services were searched.", "仅搜索了前 {n} 个服务。"],

@@ -164,7 +164,7 @@ export const CONFIGS = {
   touched_unparsed: ["Keys unknown: a version could not be parsed", "配置项未知：版本无法解析"],
   touched_hidden: ["Keys unknown: masking hides the content", "配置项未知：脱敏隐藏了其全部内容"],
   touched_unavailable: ["Keys unknown: a version could not be read", "配置项未知：版本无法读取"],
-  touched_busy: ["Keys unknown: the node is busy. Reload later.", "配置项未知：节点繁忙，请稍后刷新。"],
+  touched_busy: ["Keys unknown: the node is busy. Reload later.", "配置项未知：节点繁忙，请稍后重试。"],
   touchedMore: ["and {n} more", "另有 {n} 项"],
   keyHistoryTitle: ["History of {name}", "{name} 的历史记录"],
   keyHistoryValue: ["Value", "值"],

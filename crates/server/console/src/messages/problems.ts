@@ -22,7 +22,7 @@ export const PROBLEMS = {
   gap_truncated: ["Not fully checked: {checks}. There are too many findings.", "未完整检查：{checks}。问题数量过多。"],
   gap_internal: [
     "Not checked: {checks}. An internal error occurred; see the node's log.",
-    "未检查：{checks}。发生内部错误，请查看节点日志。",
+    "未检查：{checks}。内部错误，请查看日志。",
   ],
   checked_alarms: ["alarms", "告警"],
   checked_services: ["services", "服务"],

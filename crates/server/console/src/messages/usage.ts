@@ -2,7 +2,7 @@
 
 export const USAGE = {
   pastUse: ["Past use", "历史使用记录"],
-  pastUseText: ["Recorded readers, including clients that have stopped", "有记录的读取者，包括已停止的客户端"],
+  pastUseText: ["Recorded readers, including clients that have stopped", "包括已停止的客户端"],
   usageLastRead: ["Last read", "最近读取"],
   usageLastSeen: ["Last seen", "最近访问"],
   usageNotRecorded: ["None recorded", "无记录"],
@@ -42,7 +42,7 @@ export const USAGE = {
   ],
   unusedPartial: [
     "Configurations that you cannot read are not listed, even with masked read permission.",
-    "你无权读取的配置不会列出，即使你有脱敏读取权限。",
+    "未列出没有读权限的配置。",
   ],
   unusedUnsupported: ["This node must be upgraded to list unused configurations.", "此节点需要升级才能列出未使用的配置。"],
 } as const;

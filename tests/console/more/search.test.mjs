@@ -18,7 +18,7 @@ before(async () => {
   await server.publish("secrets.json", "{}", { groupName: "QUORATE", type: "json" });
   await server.publish("db.yaml", `db:\n  password: ${SECRET}\n`, { type: "yaml" });
   await server.publish("pool.yaml", "db:\n  pool:\n    maxSize: 5\n", { type: "yaml", namespaceId: "dev" });
-  await server.publish("broken.yaml", "max-size: [\n", { namespaceId: "dev" });
+  await server.publish("broken.yaml", "db.pool.max_size: [\n", { namespaceId: "dev" });
   const instance = { serviceName: "billing", ip: "127.0.0.1", port: server.ports[0], ephemeral: false };
   await server.request("POST", "/nacos/v1/ns/instance", instance);
 });

@@ -262,7 +262,8 @@ pub(crate) struct MatchedLine {
 impl MatchedLine {
     fn new(number: Option<usize>, line: &[u8], found: Range<usize>) -> Self {
         let part = |range: Range<usize>| String::from_utf8_lossy(line.get(range).unwrap_or(&[]));
-        let (before, rest) = (part(0..found.start), part(found.end..line.len()));
+        let before = part(0..found.start);
+        let rest = part(found.end..line.len());
         let shown = before.char_indices().rev().nth(CONTEXT_CHARS.0 - 1).map_or(0, |(at, _)| at);
         let end = rest.char_indices().nth(CONTEXT_CHARS.1).map(|(at, _)| at);
         Self {
@@ -282,7 +283,8 @@ fn lines(
     mut find: impl FnMut(usize) -> Option<Range<usize>>,
 ) -> impl Iterator<Item = MatchedLine> {
     // The offset up to which lines have been counted, and the line number there.
-    let (mut counted, mut number) = (0, 1);
+    let mut counted = 0;
+    let mut number = 1;
     let mut from = 0;
     std::iter::from_fn(move || {
         let found = find(from)?;

@@ -6,6 +6,7 @@
 //! do not match the stored state header, is moved aside and rebuilt. A full disk suspends only this
 //! store.
 
+mod background_sync;
 pub(super) mod directory;
 pub(super) mod history;
 mod load;
@@ -61,8 +62,8 @@ pub struct DiskOptions {
     /// Maximum time for which changes are merged before they go to sled, while batches keep
     /// arriving. After a crash, Raft replays them from the log.
     pub merge_time: Duration,
-    /// Size at which the merged changes are written. sled frees nothing during a write, so a write
-    /// needs many times this much memory.
+    /// Size at which the merged changes are written, unless more batches have left the queue with
+    /// them. sled frees nothing during a write, so a write needs many times this much memory.
     pub merge_bytes: u64,
     /// Size at which a history file is closed and the next one is started. Compaction works on
     /// whole files.
@@ -309,7 +310,9 @@ impl DiskStore {
             self.shared.queue.reserve(Backlog::default()).await.ok_or(DiskError::Closed)?;
         let (reply, response) = oneshot::channel();
         self.shared.queue.push(Message::Sync(reply, permit));
-        response.await.unwrap_or(Err(DiskError::Closed))
+        response.await.map_err(|_| {
+            if self.shared.queue.is_closed() { DiskError::Closed } else { DiskError::Suspended }
+        })
     }
 
     /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after

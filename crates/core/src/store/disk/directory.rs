@@ -1,6 +1,7 @@
 //! Management of the sled directory: swapping in a rebuild, moving corrupt copies aside, syncing,
 //! and crash cleanup.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -233,13 +234,13 @@ pub(super) fn remove_generating(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs a directory and all its contents, recursively.
-pub(super) fn sync_tree(dir: &Path) -> io::Result<()> {
+/// Syncs a directory and its contents, recursively, except the files that are already `durable`.
+pub(super) fn sync_tree(dir: &Path, durable: &BTreeSet<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() {
-            sync_tree(&path)?;
-        } else {
+            sync_tree(&path, durable)?;
+        } else if !durable.contains(&path) {
             match retry_on_fd_exhaustion(|| File::open(&path)) {
                 Ok(file) => file.sync_all()?,
                 // Skip a file that has vanished: sled can delete its old snapshots at any time.

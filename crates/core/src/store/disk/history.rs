@@ -300,9 +300,9 @@ impl HistoryFiles {
 
     /// Syncs the newest file and starts a new one.
     fn rotate(&mut self) -> Result<(), StorageError> {
-        let previous = &self.newest;
-        previous.file.file.sync_data()?;
-        let number = previous
+        self.sync()?;
+        let number = self
+            .newest
             .file
             .number
             .checked_add(1)
@@ -359,8 +359,13 @@ impl HistoryFiles {
     }
 
     /// Makes the written records durable.
-    pub(super) fn sync(&self) -> Result<(), StorageError> {
-        Ok(self.newest.file.file.sync_data()?)
+    pub(super) fn sync(&mut self) -> Result<(), StorageError> {
+        self.newest.sync()
+    }
+
+    /// Returns the paths of all files except the newest. They are durable.
+    pub(super) fn closed_paths(&self) -> impl Iterator<Item = PathBuf> {
+        self.older.iter().map(|(file, _)| file_path(&self.dir, file.number))
     }
 
     /// Unlinks the oldest file. [`Self::reclaim_step`] reclaims its space.

@@ -11,6 +11,9 @@ use crate::store::RowChange;
 /// Maximum number of keys in one write. However small a change is, sled holds its tree node, with
 /// up to 16 other rows, until the write ends.
 pub(super) const MAX_KEYS: u64 = 2048;
+/// Maximum size of one write, in multiples of [`DiskOptions::merge_bytes`]. A backlog of large rows
+/// then shares one fsync. sled gets only their locations, so `MAX_KEYS` bounds its memory.
+const BACKLOG_FACTOR: u64 = 8;
 
 /// A change and its estimated size in bytes.
 type SizedChange = (RowChange, u64);
@@ -54,7 +57,8 @@ impl MergedBatch {
 
     /// Returns whether the changes must be written before more are merged.
     pub(super) fn is_full(&self, options: &DiskOptions) -> bool {
-        self.bytes >= options.merge_bytes || self.backlog().entries >= MAX_KEYS
+        self.bytes >= options.merge_bytes.saturating_mul(BACKLOG_FACTOR)
+            || self.backlog().entries >= MAX_KEYS
     }
 
     /// Returns the changes with their sled keys, sorted by key.

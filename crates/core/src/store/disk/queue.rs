@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::{Backlog, Batch, DiskError, DiskOptions};
+use super::{Backlog, Batch, DiskOptions};
 use crate::store::Store;
 
 /// Queued bytes at which the writer thread is woken, while the batches are still in the CPU caches.
@@ -17,7 +17,8 @@ const WAKE_BYTES: u64 = 512 * 1024;
 /// A request to the writer thread. Requests are handled in order.
 pub(super) enum Message {
     Batch(Batch, QueuePermit),
-    Sync(oneshot::Sender<Result<Option<u64>, DiskError>>, QueuePermit),
+    /// The reply is the last durable log index. It is dropped if the sync fails.
+    Sync(oneshot::Sender<Option<u64>>, QueuePermit),
     Rebuild(Arc<Store>, QueuePermit),
     Close(oneshot::Sender<()>),
 }

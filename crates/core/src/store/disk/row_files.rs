@@ -18,6 +18,7 @@ use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::background_sync::BackgroundSync;
 use super::rows::{RowExtent, RowLocation, entry_crc};
 use super::{StorageError, directory};
 use crate::failpoint;
@@ -97,6 +98,10 @@ pub(super) struct RowFiles {
     /// no free file descriptor.
     writer: Option<BufWriter<File>>,
     has_unsynced_records: bool,
+    /// The fsync of the last closed file. It overlaps with that of the newest file.
+    closed_file_sync: BackgroundSync,
+    /// The fsync of the directory after a file was created. It overlaps in the same way.
+    directory_sync: BackgroundSync,
     /// The offset up to which compaction has read the oldest file.
     compacted: u64,
 }
@@ -123,6 +128,8 @@ impl RowFiles {
             older,
             writer: None,
             has_unsynced_records: false,
+            closed_file_sync: BackgroundSync::default(),
+            directory_sync: BackgroundSync::default(),
             compacted: 0,
         })
     }
@@ -153,7 +160,7 @@ impl RowFiles {
     }
 
     /// Returns the writer of the newest file, which is created with its first record.
-    fn writer(&mut self) -> io::Result<&mut BufWriter<File>> {
+    fn writer(&mut self) -> Result<&mut BufWriter<File>, StorageError> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
             None => {
@@ -163,7 +170,8 @@ impl RowFiles {
                 let mut file = retry_on_fd_exhaustion(open)?;
                 file.seek(SeekFrom::Start(self.extent.end))?;
                 if is_new {
-                    directory::sync_dir(&self.dir)?;
+                    let dir = self.dir.clone();
+                    self.directory_sync.start(move || Ok(directory::sync_dir(&dir)?))?;
                 }
                 BufWriter::with_capacity(BUFFER_BYTES, file)
             }
@@ -172,10 +180,13 @@ impl RowFiles {
     }
 
     fn rotate(&mut self) -> Result<(), StorageError> {
-        let RowExtent { newest, end, live_bytes } = self.commit()?;
+        let RowExtent { newest, end, live_bytes } = self.extent;
         let overflow = StorageError::Malformed("row files: the file number overflowed");
         let next = newest.checked_add(1).ok_or(overflow)?;
-        self.writer = None;
+        if let Some(mut writer) = self.writer.take() {
+            writer.flush()?;
+            self.closed_file_sync.start(move || Ok(writer.get_ref().sync_data()?))?;
+        }
         self.older.push_back(RowFile { number: newest, bytes: end });
         self.extent = RowExtent { newest: next, end: 0, live_bytes };
         failpoint::point("rows-rolled");
@@ -188,14 +199,23 @@ impl RowFiles {
     }
 
     /// Makes the appended records durable. Returns the extent to store with their locations.
-    pub(super) fn commit(&mut self) -> io::Result<RowExtent> {
-        if let Some(writer) = self.writer.as_mut().filter(|_| self.has_unsynced_records) {
-            writer.flush()?;
-            writer.get_ref().sync_data()?;
+    pub(super) fn commit(&mut self) -> Result<RowExtent, StorageError> {
+        if self.has_unsynced_records {
+            if let Some(writer) = &mut self.writer {
+                writer.flush()?;
+                writer.get_ref().sync_data()?;
+            }
+            self.closed_file_sync.wait()?;
+            self.directory_sync.wait()?;
             self.has_unsynced_records = false;
             failpoint::point("rows-appended");
         }
         Ok(self.extent)
+    }
+
+    /// Returns the paths of the closed files, which are durable after [`Self::commit`].
+    pub(super) fn closed_paths(&self) -> impl Iterator<Item = PathBuf> {
+        self.older.iter().map(|file| file_path(&self.dir, file.number))
     }
 
     /// Returns the total size of the files.
@@ -219,13 +239,11 @@ impl RowFiles {
         self.compacted = reader.offset;
     }
 
-    /// Deletes the oldest file. If a power loss restores it, it is compacted again.
-    pub(super) fn delete_oldest(&mut self) -> io::Result<()> {
+    /// Forgets the oldest file, and returns its path for deletion. If the file survives a crash, it
+    /// is compacted again.
+    pub(super) fn take_oldest(&mut self) -> Option<PathBuf> {
         self.compacted = 0;
-        let Some(file) = self.older.pop_front() else { return Ok(()) };
-        directory::remove_file(&file_path(&self.dir, file.number))?;
-        failpoint::point("rows-deleted");
-        Ok(())
+        self.older.pop_front().map(|file| file_path(&self.dir, file.number))
     }
 }
 

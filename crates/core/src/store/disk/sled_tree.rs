@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::background_sync::BackgroundSync;
 use super::history::{HistoryFiles, HistoryKeys};
 use super::merged_batch::MergedBatch;
 use super::row_cipher::RowCipher;
@@ -23,10 +24,15 @@ const ROW_COMPACTION_FACTOR: u64 = 4;
 
 /// An open sled directory. Dropping it discards the changes that are not written yet.
 pub(super) struct SledTree {
-    db: sled::Db,
+    /// The job that syncs sled and then deletes a compacted row file. The jobs are declared first,
+    /// so that dropping the tree waits for them before it closes sled.
+    row_file_deletion: BackgroundSync,
+    /// The job of [`SledTree::start_sync`].
+    requested_sync: BackgroundSync,
+    db: Arc<sled::Db>,
     /// A second handle to sled's log file, for fsync. sled's own flush does not flush the drive's
     /// write cache.
-    log: File,
+    log: Arc<File>,
     cipher: RowCipher,
     rows: RowWriter,
     /// The log index in the last written state header.
@@ -79,8 +85,10 @@ impl SledTree {
     ) -> Result<Self, StorageError> {
         let files = RowFiles::open(dir, options.row_file_bytes, read_extent(&db)?)?;
         Ok(Self {
-            db,
-            log: File::options().read(true).write(true).open(dir.join("db"))?,
+            row_file_deletion: BackgroundSync::default(),
+            requested_sync: BackgroundSync::default(),
+            db: Arc::new(db),
+            log: Arc::new(File::options().read(true).write(true).open(dir.join("db"))?),
             cipher,
             rows: RowWriter { files, totals },
             applied: None,
@@ -214,7 +222,8 @@ impl SledTree {
             // After a crash, an older state header would expect entries that only this file holds.
             self.write()?;
             self.history_files.sync()?;
-            self.sync_rows()?;
+            let sync_sled = self.sled_sync_job();
+            sync_sled()?;
             failpoint::point("history-durable");
             self.history_files.delete_oldest()?;
         }
@@ -234,24 +243,69 @@ impl SledTree {
         while budget > 0
             && self.needs_row_compaction()
             && self.rows.compact_oldest(&self.db, &mut budget)?
+            && let Some(path) = self.rows.files.take_oldest()
         {
-            // After a power loss, an older batch would refer to records that only this file holds.
-            self.sync_rows()?;
-            failpoint::point("rows-durable");
-            self.rows.files.delete_oldest()?;
+            let sync_sled = self.sled_sync_job();
+            self.row_file_deletion.start(move || {
+                // After a power loss, an older batch would refer to records that only this file holds.
+                sync_sled()?;
+                failpoint::point("rows-durable");
+                directory::remove_file(&path)?;
+                failpoint::point("rows-deleted");
+                Ok(())
+            })?;
         }
         Ok(())
     }
 
-    fn sync_rows(&self) -> Result<(), StorageError> {
-        self.db.flush()?;
-        Ok(self.log.sync_data()?)
+    /// Returns a job that makes sled's writes durable.
+    fn sled_sync_job(&self) -> impl FnOnce() -> Result<(), StorageError> + use<> {
+        let db = Arc::clone(&self.db);
+        let log = Arc::clone(&self.log);
+        move || {
+            db.flush()?;
+            Ok(log.sync_data()?)
+        }
+    }
+
+    /// Returns a job that makes all writes so far durable.
+    fn full_sync_job(&self, dir: &Path) -> impl FnOnce() -> Result<(), StorageError> + use<> {
+        let sync_sled = self.sled_sync_job();
+        let dir = dir.to_path_buf();
+        let durable =
+            self.rows.files.closed_paths().chain(self.history_files.closed_paths()).collect();
+        move || {
+            sync_sled()?;
+            // Also sync the newest history file, sled's other files and the directory entries.
+            Ok(directory::sync_tree(&dir, &durable)?)
+        }
     }
 
     /// Makes all writes durable.
     pub(super) fn sync(&self, dir: &Path) -> Result<(), StorageError> {
-        self.sync_rows()?;
-        // Also sync the history files, sled's other files and the directory entries.
-        Ok(directory::sync_tree(dir)?)
+        let sync = self.full_sync_job(dir);
+        sync()
+    }
+
+    /// Starts making all writes so far durable, and calls `on_durable` unless that fails. Waits
+    /// only for an earlier call's job.
+    pub(super) fn start_sync(
+        &mut self,
+        dir: &Path,
+        on_durable: impl FnOnce() + Send + 'static,
+    ) -> Result<(), StorageError> {
+        let sync = self.full_sync_job(dir);
+        self.requested_sync.start(|| sync().map(|()| on_durable()))
+    }
+
+    /// Returns whether [`Self::poll_jobs`] has yet to see the result of a background job.
+    pub(super) const fn has_jobs(&self) -> bool {
+        self.row_file_deletion.is_occupied() || self.requested_sync.is_occupied()
+    }
+
+    /// Returns the error of a background job that has failed.
+    pub(super) fn poll_jobs(&mut self) -> Result<(), StorageError> {
+        self.row_file_deletion.poll()?;
+        self.requested_sync.poll()
     }
 }

@@ -128,12 +128,12 @@ proptest! {
         let mut tree = SledTree::create(&dir, &options()).unwrap();
         let (mut source, mut before) = (BatchSource::default(), State::default());
         // Write the first two diffs in several sled batches each, and the last diff in one.
-        for (commands, batch_bytes) in [(first, 1000), (second, 10_000), (third, u64::MAX)] {
+        for (commands, merge_bytes) in [(first, 125), (second, 1250), (third, u64::MAX)] {
             for command in commands {
                 source.step(command);
             }
             let now = source.state();
-            write_diff(&mut tree, &before, &now, &DiskOptions { merge_bytes: batch_bytes, ..options() }).unwrap();
+            write_diff(&mut tree, &before, &now, &DiskOptions { merge_bytes, ..options() }).unwrap();
             before = now;
         }
         tree.sync(&dir).unwrap();
@@ -199,6 +199,23 @@ async fn store_is_suspended_after_error_until_rebuilt() {
     assert!(!disk.is_suspended());
     disk.close().await;
     assert_same(&load(&dir), &source.state());
+}
+
+#[tokio::test]
+async fn idle_store_is_suspended_after_background_sync_fails() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let disk = DiskStore::open(&dir, &options(), &State::default()).unwrap();
+    disk.sync().await.unwrap();
+    // Opening a link to itself fails.
+    std::os::unix::fs::symlink("cycle", dir.join("cycle")).unwrap();
+    assert_eq!(disk.sync().await, Err(DiskError::Suspended));
+    let suspended = async {
+        while !disk.is_suspended() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), suspended).await.expect("the failure was lost");
 }
 
 #[tokio::test]

@@ -12,13 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use tokio::sync::oneshot;
+
 use super::history::HistoryFiles;
 use super::queue::Message;
 use super::rebuild::{rebuild, write_diff};
 use super::sled_db::{catch_sled_panic, decode_applied_index};
 use super::sled_tree::{CompactionNeed, SledTree};
 use super::writer_state::{NO_INDEX, WriterShared};
-use super::{Batch, DiskError, DiskOptions, StorageError, directory};
+use super::{Batch, DiskOptions, StorageError, directory};
 use crate::failpoint;
 use crate::store::{HistoryEntry, Store};
 
@@ -82,18 +84,14 @@ impl DiskWriter {
             while let Some(message) = self.inbox.pop_front() {
                 match message {
                     Message::Batch(batch, _permit) => self.merge(batch),
-                    Message::Sync(reply, _permit) => {
-                        self.write();
-                        if reply.send(self.sync()).is_err() {
-                            tracing::debug!("on-disk store sync finished after its caller left");
-                        }
-                    }
+                    Message::Sync(reply, _permit) => self.start_sync(reply),
                     Message::Rebuild(store, _permit) => self.rebuild(&store),
                     Message::Close(reply) => closing.push(reply),
                 }
             }
-            let merge_time = self.options.merge_time;
-            if is_idle || self.pending_since.is_some_and(|since| since.elapsed() >= merge_time) {
+            self.with_tree(SledTree::poll_jobs);
+            // The messages that arrived during the last write share this one, and its fsync.
+            if is_idle || self.is_write_due() {
                 self.write();
             }
             self.with_tree(SledTree::write_history);
@@ -101,8 +99,8 @@ impl DiskWriter {
             self.with_tree(|tree| tree.compact_rows(MIN_COMPACTION_STEP_BYTES));
         }
         self.write();
-        if self.tree.is_some()
-            && let Err(error) = self.sync()
+        if let Some(tree) = &self.tree
+            && let Err(error) = catch_sled_panic(|| tree.sync(&self.dir))
         {
             tracing::warn!(%error, "failed to sync the on-disk store at shutdown");
         }
@@ -183,6 +181,13 @@ impl DiskWriter {
         }
     }
 
+    /// Returns whether the pending changes have reached their size or their age.
+    fn is_write_due(&self) -> bool {
+        let bytes = self.tree.as_ref().map_or(0, |tree| tree.pending.bytes());
+        bytes >= self.options.merge_bytes
+            || self.pending_since.is_some_and(|since| since.elapsed() >= self.options.merge_time)
+    }
+
     /// Writes the pending changes, if any, to sled.
     fn write(&mut self) {
         if self.pending_since.take().is_some() && self.with_tree(SledTree::write).is_some() {
@@ -190,15 +195,18 @@ impl DiskWriter {
         }
     }
 
-    fn sync(&mut self) -> Result<Option<u64>, DiskError> {
-        let tree = self.tree.as_ref().ok_or(DiskError::Suspended)?;
-        match catch_sled_panic(|| tree.sync(&self.dir)) {
-            Ok(()) => Ok(tree.applied()),
-            Err(fault) => {
-                self.suspend(&fault);
-                Err(DiskError::Suspended)
-            }
-        }
+    /// Writes the pending changes, and sends their log index to `reply` once all are durable.
+    fn start_sync(&mut self, reply: oneshot::Sender<Option<u64>>) {
+        self.write();
+        let dir = self.dir.clone();
+        self.with_tree(|tree| {
+            let applied = tree.applied();
+            tree.start_sync(&dir, move || {
+                if reply.send(applied).is_err() {
+                    tracing::debug!("on-disk store sync finished after its caller left");
+                }
+            })
+        });
     }
 
     /// Suspends the store until the next rebuild: logs `fault`, drops the unwritten changes and
@@ -260,13 +268,14 @@ impl DiskWriter {
         self.rebuilt_index = self.tree.as_ref().and_then(SledTree::applied);
     }
 
-    /// Returns how long to wait for a batch before writing to sled or compacting, or `None` if
-    /// neither is needed.
+    /// Returns how long to wait for a batch before writing to sled, compacting or checking a
+    /// background job, or `None` if none of them is needed.
     fn idle_timeout(&self) -> Option<Duration> {
         let tree = self.tree.as_ref()?;
         let has_work = self.pending_since.is_some()
             || tree.compaction_need() != CompactionNeed::NotNeeded
-            || tree.needs_row_compaction();
+            || tree.needs_row_compaction()
+            || tree.has_jobs();
         has_work.then_some(IDLE_TIMEOUT)
     }
 

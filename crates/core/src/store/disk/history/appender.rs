@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::super::background_sync::BackgroundSync;
 use super::super::{StorageError, directory};
 use super::record::{FileRecord, HistoryFile, HistoryKeys, RecordLocation};
 use crate::encryption::FileKind;
@@ -15,8 +16,8 @@ use crate::store::HistoryEntry;
 const BUFFER_BYTES: usize = 1024 * 1024;
 /// A write of at least this many bytes indicates continuous load.
 const MIN_BUSY_WRITE_BYTES: u64 = 64 * 1024;
-/// Bytes written between fsyncs of a history file. Syncing more at once would stall the Raft log's
-/// fsyncs.
+/// Bytes written between fsyncs of a history file, unless the previous fsync is still running.
+/// Syncing more at once would stall the Raft log's fsyncs.
 const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 
 /// A buffered writer that appends records to one history file.
@@ -31,6 +32,8 @@ pub(in crate::store) struct HistoryAppender {
     pending: Vec<(Arc<HistoryEntry>, RecordLocation)>,
     /// Bytes written since the last sync, or `None` for a temporary file, which is never synced.
     unsynced: Option<u64>,
+    /// The fsync after every `SYNC_BYTES`. No write depends on it.
+    periodic_sync: BackgroundSync,
 }
 
 impl HistoryAppender {
@@ -72,7 +75,14 @@ impl HistoryAppender {
     /// Continues appending to `file` at offset `end`.
     pub(super) fn resume(file: Arc<HistoryFile>, end: u64) -> Self {
         let (buffer, pending) = Default::default();
-        Self { file, end, buffer, pending, unsynced: Some(0) }
+        Self {
+            file,
+            end,
+            buffer,
+            pending,
+            unsynced: Some(0),
+            periodic_sync: BackgroundSync::default(),
+        }
     }
 
     /// Buffers a history entry, marked with Raft log index `index`, and returns its record's
@@ -123,11 +133,20 @@ impl HistoryAppender {
         }
         if let Some(unsynced) = &mut self.unsynced {
             *unsynced += written;
-            if *unsynced >= SYNC_BYTES {
+            self.periodic_sync.poll()?;
+            if *unsynced >= SYNC_BYTES && !self.periodic_sync.is_occupied() {
                 *unsynced = 0;
-                self.file.file.sync_data()?;
+                let file = Arc::clone(&self.file);
+                self.periodic_sync.start(move || Ok(file.file.sync_data()?))?;
             }
         }
         Ok(())
+    }
+
+    /// Makes the written records durable.
+    pub(super) fn sync(&mut self) -> Result<(), StorageError> {
+        self.file.file.sync_data()?;
+        // The kernel reports a failed write to only one of two fsyncs on the same descriptor.
+        self.periodic_sync.wait()
     }
 }

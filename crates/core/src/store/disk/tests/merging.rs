@@ -103,6 +103,18 @@ fn small_changes_fill_a_batch_only_if_their_keys_differ() {
     }
 }
 
+#[test]
+fn backlog_of_large_rows_fills_a_batch_at_a_bounded_size() {
+    let mut source = BatchSource::default();
+    let mut pending = MergedBatch::default();
+    let content = noise(0, 1_000_000);
+    for number in 1..=9 {
+        let changes = source.step(publish(number, content.clone())).changes;
+        changes.into_iter().for_each(|change| pending.put(change));
+        assert_eq!(pending.is_full(&options()), number == 9, "{number} rows");
+    }
+}
+
 #[tokio::test]
 async fn byte_limit_applies_to_overwrites_in_a_small_store() {
     let temp_dir = tempfile::tempdir().unwrap();

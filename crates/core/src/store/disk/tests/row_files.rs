@@ -36,7 +36,8 @@ pub(super) fn row_files(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn row_bytes(dir: &Path) -> u64 {
-    row_files(dir).iter().map(|path| fs::metadata(path).unwrap().len()).sum()
+    // Compaction may delete a listed file in the background.
+    row_files(dir).iter().map(|path| fs::metadata(path).map_or(0, |file| file.len())).sum()
 }
 
 /// Opens the directory of a state that has no history.
@@ -88,9 +89,8 @@ async fn idle_store_compacts_row_files() {
     let max_bytes = max_row_bytes(&source.state());
     assert!(row_bytes(&dir) > max_bytes);
     let disk = DiskStore::open(&dir, &small_files(&[]), &load(&dir)).unwrap();
-    let size = |path: PathBuf| fs::metadata(path).map_or(0, |metadata| metadata.len());
     let shrunk = async {
-        while row_files(&dir).into_iter().map(size).sum::<u64>() > max_bytes {
+        while row_bytes(&dir) > max_bytes {
             // Poll the file sizes, because real disk usage is the property under test.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

@@ -61,6 +61,7 @@ need() {
       go) conda_tool go go-nocgo ;;
       ip) debian_tool ip iproute2 ;;
       java) debian_tool javac default-jdk-headless && debian_tool mvn maven ;;
+      mkfs.ext4) debian_tool mkfs.ext4 e2fsprogs ;;
       node) has node || { exclusively conda conda_install node nodejs=20 && PATH=$PATH:$tools/conda-node/bin; } ;;
       python) python3 -c 'import ensurepip, pip' 2>/dev/null || exclusively apt apt_install python3-venv python3-pip ;;
       registry) has docker-registry || exclusively apt unpack_debian_tool docker-registry ;;

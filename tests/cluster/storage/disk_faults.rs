@@ -275,32 +275,8 @@ async fn store_works_on_separate_volume() {
     drop((new, cluster, disk));
 }
 
-/// C source of an fsync shim. The file named by `QUORATE_FSYNC` controls it: a delay in
-/// milliseconds, `EIO` to fail, or `HANG` to block until the file changes.
-const SHIM: &str = r#"
-#define _GNU_SOURCE
-#include <errno.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/syscall.h>
-#include <unistd.h>
-static int fault(void) {
-  char text[16];
-  const char *path = getenv("QUORATE_FSYNC");
-  do {
-    FILE *file = path ? fopen(path, "r") : 0;
-    if (!file) return 0;
-    if (!fgets(text, sizeof text, file)) text[0] = 0;
-    fclose(file);
-  } while (!strncmp(text, "HANG", 4) && !usleep(20000));
-  if (!strncmp(text, "EIO", 3)) { errno = EIO; return -1; }
-  usleep(atoi(text) * 1000);
-  return 0;
-}
-int fdatasync(int fd) { return fault() ? -1 : (int)syscall(SYS_fdatasync, fd); }
-int fsync(int fd) { return fault() ? -1 : (int)syscall(SYS_fsync, fd); }
-"#;
+/// C source of the fsync shim, which describes its control file.
+const SHIM: &str = include_str!("../../harness/fsync_shim.c");
 
 /// Starts three nodes with the fsync shim. Returns each node's control file and the cluster.
 pub(crate) async fn with_shim(dir: &Path, options: &Options) -> (Vec<PathBuf>, Cluster) {

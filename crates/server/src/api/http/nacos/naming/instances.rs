@@ -15,7 +15,7 @@ use crate::api::http::request::client_address;
 use crate::api::http::response::{PLAIN_JSON, Response, TEXT, check_failed, respond, unavailable};
 use crate::api::http_failover::STALE;
 use crate::api::params::naming as check;
-use crate::auth::{Allowed, Write};
+use crate::auth::{Action, Allowed, Write};
 use crate::domain::discovery::instances::{self, BeatOutcome};
 use crate::domain::discovery::metadata_edit::{self, MetadataEdit};
 use crate::domain::discovery::records::InstanceOverride;
@@ -257,8 +257,10 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
     let (locations, is_ephemeral) =
         metadata_edit::edit_metadata(node, &key, &addresses, edit, &metadata, deadline).await?;
     let kind = if is_ephemeral { "ephemeral" } else { "persist" };
-    let updated =
-        locations.iter().map(|it| format!("{}:{}:unknown:{}:{kind}", it.ip, it.port, it.cluster));
+    // A request without addresses would otherwise list the service's instances.
+    let may_list = request.client.caller.can(&*key, Action::Read);
+    let listed = locations.iter().filter(|it| may_list || addresses.contains(it));
+    let updated = listed.map(|it| format!("{}:{}:unknown:{}:{kind}", it.ip, it.port, it.cluster));
     let response = json!({"updated": updated.collect::<Vec<_>>()});
     Ok(request.value(response))
 }

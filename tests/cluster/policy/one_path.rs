@@ -10,6 +10,6 @@ mod conditions;
 mod dry_run_api;
 mod fixture;
 mod printed_commands;
-mod shell;
+pub(crate) mod shell;
 mod table;
 mod undo;

@@ -14,20 +14,20 @@ use crate::harness::{CommandOutput, QUORATE, clear_quorate_env};
 pub(super) const UNDO_PREFIX: &str = "to undo, run: ";
 
 /// A working directory and exported variables. Profiles are in `quorate/profiles.toml` there.
-pub(super) struct Shell<'a> {
-    pub(super) directory: &'a Path,
-    pub(super) variables: Vec<(&'static str, String)>,
+pub(crate) struct Shell<'a> {
+    pub(crate) directory: &'a Path,
+    pub(crate) variables: Vec<(&'static str, String)>,
 }
 
 /// A command line and its output.
-pub(super) struct Run {
+pub(crate) struct Run {
     pub(super) line: String,
-    pub(super) output: CommandOutput,
+    pub(crate) output: CommandOutput,
 }
 
 impl Shell<'_> {
     /// Runs a line in `sh`, with the binary under test in `PATH`.
-    pub(super) async fn run(&self, line: &str) -> Run {
+    pub(crate) async fn run(&self, line: &str) -> Run {
         self.run_with_stderr(line, Stdio::piped()).await
     }
 
@@ -52,7 +52,7 @@ impl Shell<'_> {
 
     /// Runs a line whose standard error is a terminal. The standard input is not, so the command
     /// asks for no confirmation.
-    pub(super) async fn run_on_terminal(&self, line: &str) -> Run {
+    pub(crate) async fn run_on_terminal(&self, line: &str) -> Run {
         let (master, terminal) = open_terminal();
         let screen = tokio::task::spawn_blocking(move || read_until_hangup(master));
         let mut run = self.run_with_stderr(line, terminal.into()).await;

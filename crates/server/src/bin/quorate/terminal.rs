@@ -1,10 +1,12 @@
 //! Input and output of the commands, the API client and the migration.
 //!
 //! - [`output`], [`exit_code`]: tables, JSON, error messages and the exit code.
+//! - [`screen`]: the escaping and colors of all output on a terminal.
 //! - [`prompt`], [`password`], [`text_file`]: prompts, passwords, text files and standard input.
 
 pub(crate) mod exit_code;
 pub(crate) mod output;
 pub(crate) mod password;
 pub(crate) mod prompt;
+pub(crate) mod screen;
 pub(crate) mod text_file;

@@ -6,28 +6,16 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use unicode_width::UnicodeWidthStr as _;
 
+use super::screen;
+pub(crate) use super::screen::escape_control_chars;
+
 pub(crate) fn print(text: &str) {
     // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
-    drop(std::io::stdout().lock().write_all(text.as_bytes()));
+    drop(screen::write(std::io::stdout().lock(), text));
 }
 
 pub(crate) fn print_error(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "quorate: {}", escape_control_chars(text)));
-}
-
-/// Escapes control characters other than newline and tab, so that text cannot control the terminal
-/// or reverse the text that follows it.
-pub(crate) fn escape_control_chars(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for character in text.chars() {
-        let sets_direction = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if sets_direction || character.is_control() && !matches!(character, '\n' | '\t') {
-            out.extend(character.escape_default());
-        } else {
-            out.push(character);
-        }
-    }
-    out
 }
 
 /// Builds a table row.

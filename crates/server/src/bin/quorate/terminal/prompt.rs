@@ -34,9 +34,8 @@ pub(crate) fn prompt_without_echo(prompt: &str) -> Result<String> {
 /// Prompts on stderr and returns the first letter of the reply. An empty reply selects the first letter
 /// of `allowed`, and a letter that is not in `allowed` counts as `n`.
 pub(crate) fn prompt_choice(question: &str, allowed: &str) -> Result<char> {
-    let mut out = std::io::stderr().lock();
     // Ignore a write error, because the user can still reply if stderr is closed.
-    drop(write!(out, "{question} ").and_then(|()| out.flush()));
+    drop(super::screen::write(std::io::stderr(), &format!("{question} ")));
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).context("cannot read the reply")?;
     let choice = line.trim().chars().next().map(|character| character.to_ascii_lowercase());

@@ -4,12 +4,9 @@ pub(super) mod args;
 pub(in crate::cli) mod masked_diff;
 pub(super) mod namespaces;
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use similar::TextDiff;
-
-use crate::terminal::output::escape_control_chars;
 
 /// Maximum time to search for the shortest diff, which is quadratic. After that, the diff is still
 /// correct, but shows some unchanged lines as replaced.
@@ -31,28 +28,7 @@ impl<'a> DiffSide<'a> {
 /// Returns the diff with three lines of context, or "" if the texts are equal.
 pub(in crate::cli) fn unified_diff(before: DiffSide<'_>, after: DiffSide<'_>) -> String {
     let diff = TextDiff::configure().timeout(MAX_SEARCH_TIME).diff_lines(before.text, after.text);
-    let text = diff.unified_diff().context_radius(3).header(before.label, after.label).to_string();
-    let is_plain = std::env::var_os("NO_COLOR").is_some_and(|set| !set.is_empty());
-    match std::io::stdout().is_terminal() {
-        true if is_plain => escape_control_chars(&text),
-        true => colored(&escape_control_chars(&text)),
-        false => text,
-    }
-}
-
-fn colored(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for line in text.split_inclusive('\n') {
-        let color = match line.as_bytes() {
-            [b'+', ..] => "32",
-            [b'-', ..] => "31",
-            [b'@', ..] => "36",
-            _ => "0",
-        };
-        let (line, end) = line.strip_suffix('\n').map_or((line, ""), |line| (line, "\n"));
-        out.push_str(&format!("\u{1b}[{color}m{line}\u{1b}[0m{end}"));
-    }
-    out
+    diff.unified_diff().context_radius(3).header(before.label, after.label).to_string()
 }
 
 #[cfg(test)]
@@ -72,6 +48,5 @@ mod tests {
         assert_eq!(unified_diff(DiffSide::new("a", "x\n"), DiffSide::new("b", "x\n")), "");
         let diff = unified_diff(DiffSide::new("a", "x\ny\n"), DiffSide::new("b", "x\nz\n"));
         assert_eq!(diff, "--- a\n+++ b\n@@ -1,2 +1,2 @@\n x\n-y\n+z\n");
-        assert!(colored(&diff).contains("\u{1b}[31m-y\u{1b}[0m\n"));
     }
 }

@@ -4,7 +4,6 @@ pub(in crate::cli) mod args;
 mod plan;
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 
 use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::replacement::ReplacementRequest;
@@ -25,6 +24,7 @@ use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{plain_text, pluralize, print, print_error};
+use crate::terminal::screen;
 
 const OUTDATED: &str = "changed since the plan. Nothing was replaced; run the command again";
 
@@ -47,7 +47,7 @@ impl ReplaceArgs {
         let rows = plan::rows(ctx, namespace, &found.configs).await?;
         let asks = Question::is_asked(self.yes, self.dry_run);
         if asks {
-            write!(std::io::stderr(), "{}", plan::format(&rows))?;
+            screen::write(std::io::stderr(), &plan::format(&rows))?;
         } else if !ctx.is_json {
             print(&plan::format(&rows));
         }

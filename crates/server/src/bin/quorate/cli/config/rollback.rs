@@ -4,7 +4,6 @@ pub(super) mod args;
 mod plan;
 
 use std::collections::BTreeSet;
-use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use quorate::api::native_types::config::ChangesResult;
@@ -315,10 +314,7 @@ async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
     };
     let (before, label) = (live.side(&name, "current"), "planned");
     let after = stored.as_ref().map_or(before.with(label, None), |it| it.side(&name, label));
-    let diff = ctx.local_diff(before, after).await?;
-    // `local_diff` escapes control characters only if stdout is a terminal, but this diff may be
-    // printed to stderr.
-    Ok(if std::io::stdout().is_terminal() { diff } else { escape_control_chars(&diff) })
+    ctx.local_diff(before, after).await
 }
 
 async fn preview(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {

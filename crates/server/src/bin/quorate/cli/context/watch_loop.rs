@@ -1,6 +1,5 @@
 //! The event loop of the commands that print changes until they are interrupted.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -10,6 +9,7 @@ use quorate::codec::form::encoded;
 use super::{CommandContext, namespace_check};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;
+use crate::terminal::screen;
 
 /// Delay before a watch retries a failed request.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -40,8 +40,7 @@ impl CommandContext {
                     }
                 };
                 namespace_check::warn(self).await;
-                let mut out = std::io::stdout().lock();
-                if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
+                if screen::write(std::io::stdout(), &text).is_err() {
                     return Ok(String::new().into());
                 }
             }

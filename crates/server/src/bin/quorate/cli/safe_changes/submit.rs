@@ -15,7 +15,7 @@ pub(in crate::cli) mod report;
 mod request;
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::reach::ReachRequest;
@@ -29,6 +29,7 @@ use super::rollout::args::RolloutFlags;
 use crate::cli::context::CommandContext;
 use crate::terminal::output::print_error;
 use crate::terminal::prompt::prompt_choice;
+use crate::terminal::screen;
 
 /// The way in which a command submits its plan.
 #[derive(Default)]
@@ -125,7 +126,7 @@ pub(in crate::cli) async fn submit(
     if let Some(question) = &submission.question
         && (has_changes || !verdict.aborted.is_empty())
     {
-        std::io::stderr().write_all(question.preview.as_bytes()).context("cannot show the plan")?;
+        screen::write(std::io::stderr(), &question.preview).context("cannot show the plan")?;
         notes.print(&verdict.notes);
         question.ask(&verdict.aborted, has_changes)?;
         plan.refresh(ctx).await?;

@@ -1,7 +1,6 @@
 //! `quorate watch`: prints the events of `/quorate/v1/watch`, and resumes on any node after the
 //! connection ends.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
@@ -17,6 +16,7 @@ use crate::cli::context::api_command::ApiCommand;
 use crate::client::ApiClient;
 use crate::client::response::{ErrorDetails, ResponseError, ServerError, error_status};
 use crate::terminal::output::{escape_control_chars, print_error};
+use crate::terminal::screen;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time without data. The server sends a heartbeat every 15 seconds.
@@ -97,8 +97,7 @@ async fn print_events(
         for StreamMessage { id, data } in parser.push(&chunk) {
             if let Some(data) = data {
                 let text = if is_json { data } else { describe(&serde_json::from_str(&data)?) };
-                let mut out = std::io::stdout().lock();
-                if writeln!(out, "{text}").and_then(|()| out.flush()).is_err() {
+                if screen::write(std::io::stdout(), &format!("{text}\n")).is_err() {
                     return Ok(());
                 }
             }

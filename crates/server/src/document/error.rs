@@ -1,7 +1,8 @@
 //! The reasons that content cannot be read.
 //!
 //! Parsers quote the text that they reject, which is often a password with a special character.
-//! Clients log their errors, so these messages have positions and key names, but no values.
+//! Clients log their errors, so these messages have positions, but neither values nor key names,
+//! which a masked view may hide.
 
 use std::fmt::Display;
 

@@ -90,6 +90,7 @@ pub(super) async fn release(context: RequestContext<'_>, fields: &JsonFields) ->
         let source = author(context);
         let write = AiWrite {
             name: &name,
+            caller: context.caller,
             source: &source,
             path: &PolicyPath::Direct,
             deadline: app.deadline(),

@@ -45,17 +45,19 @@ pub(in crate::document) fn parse<T: DeserializeOwned>(
     })
 }
 
-/// A YAML error formatter that keeps only the library's messages that are known to quote no value.
+/// A YAML error formatter that keeps only the library's messages that are known to quote nothing.
 struct YamlFormatter;
 
 impl MessageFormatter for YamlFormatter {
     fn format_message<'a>(&self, error: &'a Error) -> Cow<'a, str> {
+        if matches!(error, Error::DuplicateMappingKey { .. }) {
+            return Cow::Borrowed("duplicate mapping key");
+        }
         let is_safe = matches!(
             error,
             Error::ExternalMessage { .. }
                 | Error::Eof { .. }
                 | Error::Unexpected { .. }
-                | Error::DuplicateMappingKey { .. }
                 | Error::UnknownAnchor { .. }
                 | Error::MergeValueNotMapOrSeqOfMaps { .. }
                 | Error::InvalidScalar { .. }

@@ -27,6 +27,7 @@ use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyCho
 #[derive(Clone, Copy)]
 pub(crate) struct AiWrite<'a> {
     pub(crate) name: &'a Allowed<Write, AiName>,
+    pub(crate) caller: &'a Caller,
     pub(crate) source: &'a WriteSource,
     pub(crate) path: &'a PolicyPath,
     pub(crate) deadline: Instant,

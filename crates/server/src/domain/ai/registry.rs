@@ -12,7 +12,8 @@ use super::changes::{AiWrite, AiWritten, ConditionalChanges, DocumentChanges};
 use super::documents::{JsonMap, encode, parsed_bytes};
 use super::error::AiError;
 use super::name_index::McpNameIndex;
-use crate::auth::AiName;
+use crate::auth::{Action, AiName};
+use crate::domain::config::masking::rejection::without_details;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::is_conflict;
 use crate::platform::memory_budget::{Budget, BudgetPermit};
@@ -86,7 +87,7 @@ impl AiRegistry {
         write: AiWrite<'_>,
         mut attempt: impl FnMut() -> F,
     ) -> Result<AiWritten<T>, AiError> {
-        let AiWrite { name, deadline, .. } = write;
+        let AiWrite { name, caller, deadline, .. } = write;
         let contended = || AiError::Contended(name.name().to_owned());
         self.node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         let _turn = self.wait_for_turn(name, deadline).await.ok_or_else(contended)?;
@@ -99,6 +100,10 @@ impl AiRegistry {
                 // A rejection is reported after this node has applied it, so the next attempt sees
                 // the conflicting write.
                 Err(AiError::Failed(failure)) if is_conflict(&failure) => {}
+                // The documents combine the request with stored content.
+                Err(AiError::Failed(failure)) if !caller.can(&**name, Action::Read) => {
+                    return Err(without_details(failure).into());
+                }
                 Err(error) => return Err(error),
             }
             if Instant::now() >= deadline {

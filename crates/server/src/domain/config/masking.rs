@@ -12,6 +12,7 @@ pub(crate) mod detection;
 mod disclosure;
 pub(crate) mod embedded;
 mod names;
+pub(crate) mod rejection;
 pub mod rules;
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@
 //! rules as soon as it has applied them.
 
 mod metered;
+mod mismatch;
 mod schema;
 mod schema_cost;
 #[cfg(test)]
@@ -36,6 +37,8 @@ use serde_json::{Map, Value};
 use self::metered::ValidationBudget;
 use self::schema::{BoundedSchema, SchemaViolation};
 use self::schema_cost::{SchemaError, SchemaLimit, SchemaMemory};
+use super::masking::rejection::VisibleNames;
+use super::masking::{ConfigMasking, ContentVersion, NamespaceSecrets};
 use super::search::TextMatcher;
 use crate::auth::permissions::RULES_GROUP;
 use crate::codec::bounded_json::{self, ParseLimit, REQUEST_MEMORY};
@@ -178,6 +181,14 @@ impl ContentViolation {
             Self::UnsupportedType(_) | Self::UnusableSchema(_) => false,
             Self::UnusableRules(error) => error.is_over_limit(),
         }
+    }
+
+    /// Masks the names that the view of `version` hides. Runs the parser on the calling thread.
+    fn masked(mut self, masking: &ConfigMasking, data_id: &str, version: &ContentVersion) -> Self {
+        if let Self::Schema(SchemaViolation::Mismatch(mismatch)) = &mut self {
+            mismatch.mask(&VisibleNames::of(&masking.view(data_id, version)));
+        }
+        self
     }
 }
 
@@ -418,6 +429,7 @@ pub(crate) async fn check(
         return Ok(());
     }
     let config_key = key.clone();
+    let version = ContentVersion { content: content.clone(), content_type: kind.kind };
     let check = move |memory| match compiled(&rules, memory) {
         Ok(rules) => rules.check(&config_key, kind, &content, memory),
         Err(reason) if reason.is_over_limit() || matches!(reason, RulesError::Interrupted) => {
@@ -433,6 +445,26 @@ pub(crate) async fn check(
     let checked = WORK_QUEUE.run_growing(WorkClass::Write, bytes, check, |checked| {
         checked.as_ref().is_err_and(ContentViolation::is_over_limit)
     });
-    let checked = checked.await?;
-    checked.map_err(|reason| invalid(format!("validation failed for {}: {reason}", key.data_id())))
+    let Err(violation) = checked.await? else { return Ok(()) };
+    let violation = mask_violation(node, key, version, violation).await?;
+    Err(invalid(format!("validation failed for {}: {violation}", key.data_id())))
+}
+
+/// Applies a config's masking, if it has any, to the description of a violation.
+async fn mask_violation(
+    node: &Node,
+    key: &GroupKey,
+    version: ContentVersion,
+    violation: ContentViolation,
+) -> Result<ContentViolation, OperationError> {
+    if !matches!(violation, ContentViolation::Schema(SchemaViolation::Mismatch(_))) {
+        return Ok(violation);
+    }
+    let secrets = NamespaceSecrets::load(&node.store().snapshot(), key.namespace());
+    let Some(masking) = secrets.masking(key.group(), key.data_id()) else { return Ok(violation) };
+    let bytes = version.content.len();
+    let data_id = key.data_id().to_owned();
+    let mask = move || violation.masked(&masking, &data_id, &version);
+    // Boxed, so that the wait does not enlarge the future of every other write.
+    Ok(Box::pin(WORK_QUEUE.run(WorkClass::Write, bytes, LARGE_MEMORY, mask)).await?)
 }

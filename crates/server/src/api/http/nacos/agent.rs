@@ -110,8 +110,13 @@ async fn publish(request: &AiRequest, mode: AgentReleaseMode) -> Result<Response
     };
     let source = request.write_source()?;
     let path = request.policy_path(&name)?;
-    let write =
-        AiWrite { name: &name, source: &source, path: &path, deadline: request.app.deadline() };
+    let write = AiWrite {
+        name: &name,
+        caller: &request.client.caller,
+        source: &source,
+        path: &path,
+        deadline: request.app.deadline(),
+    };
     let result = release::release(&request.app.ai, write, &release).await?;
     Ok(written("ok", result.rollout))
 }
@@ -126,8 +131,13 @@ async fn remove(request: &AiRequest) -> Result<Response, ApiError> {
     }
     let source = request.write_source()?;
     let path = request.policy_path(&name)?;
-    let write =
-        AiWrite { name: &name, source: &source, path: &path, deadline: request.app.deadline() };
+    let write = AiWrite {
+        name: &name,
+        caller: &request.client.caller,
+        source: &source,
+        path: &path,
+        deadline: request.app.deadline(),
+    };
     let result = delete::delete(&request.app.ai, write, version.as_deref()).await?;
     Ok(written("ok", result.rollout))
 }

@@ -146,7 +146,8 @@ async fn publish(request: &AiRequest, mode: SaveMode) -> Result<AiWritten<String
     request.audit(&specification.name, Some(&specification.version));
     let (name, source) = (caller.authorize(specification.name.clone())?, request.write_source()?);
     let path = request.policy_path(&name)?;
-    let write = AiWrite { name: &name, source: &source, path: &path, deadline: app.deadline() };
+    let write =
+        AiWrite { name: &name, caller, source: &source, path: &path, deadline: app.deadline() };
     Ok(save(&app.ai, caller, write, &specification, mode).await?)
 }
 
@@ -160,7 +161,13 @@ async fn remove(request: &AiRequest) -> Result<Response, ApiError> {
     let (name, source) = (authorized_name(request, id.as_deref())?, request.write_source()?);
     request.audit(&name, version.as_deref());
     let path = request.policy_path(&name)?;
-    let write = AiWrite { name: &name, source: &source, path: &path, deadline };
+    let write = AiWrite {
+        name: &name,
+        caller: &request.client.caller,
+        source: &source,
+        path: &path,
+        deadline,
+    };
     let result = delete::delete(&app.ai, write, id.as_deref(), version.as_deref()).await?;
     Ok(written("ok", result.rollout))
 }

@@ -1,16 +1,13 @@
 //! Compiles a JSON Schema and validates documents against it, within limits on memory and work.
 
-use jsonschema::error::ValidationErrorKind;
-use jsonschema::{PatternOptions, ValidationError, Validator};
+use jsonschema::{PatternOptions, Validator};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::metered::{Metered, MeteredJson, ValidationBudget, ValidationLimit, within};
+use super::mismatch::SchemaMismatch;
 use super::schema_cost::{SchemaError, SchemaGraph, SchemaLimit, SchemaMemory, TreeShape};
 
-/// Maximum number of schema violations that an error lists, and the length of each part of one.
-const MAX_LISTED_VIOLATIONS: usize = 3;
-const MAX_VIOLATION_CHARS: usize = 1000;
 /// The memory for describing violations. The validator builds all of them, even if few are read.
 const ERROR_MEMORY: usize = 4 << 20;
 /// The size of an error without its paths.
@@ -29,7 +26,7 @@ const MAX_MATCH_WORK: usize = 1 << 36;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SchemaViolation {
     #[error("content does not match the schema: {0}")]
-    Mismatch(String),
+    Mismatch(SchemaMismatch),
     #[error("{0}; simplify the schema or split the content")]
     Limit(#[from] ValidationLimit),
 }
@@ -68,12 +65,12 @@ impl BoundedSchema {
         budget.error_memory = ERROR_MEMORY;
         budget.error_bytes = self.error_bytes + 2 * TreeShape::of(document).path_bytes;
         let [mut for_first, mut for_all] = [*budget; 2];
-        let first = within(&mut for_first, || describe(validator.validate(metered).err()));
+        let first =
+            within(&mut for_first, || SchemaMismatch::new(validator.validate(metered).err()));
         let Ok(first) = first else {
-            let text = "/: too many nested violations to describe";
-            return Err(SchemaViolation::Mismatch(text.to_owned()));
+            return Err(SchemaViolation::Mismatch(SchemaMismatch::too_nested()));
         };
-        let all = within(&mut for_all, || describe(validator.iter_errors(metered)));
+        let all = within(&mut for_all, || SchemaMismatch::new(validator.iter_errors(metered)));
         Err(SchemaViolation::Mismatch(all.unwrap_or(first)))
     }
 }
@@ -110,21 +107,4 @@ fn charge_pattern(pattern: &str, memory: &mut SchemaMemory) -> Result<usize, Sch
         }
     }
     Ok(size)
-}
-
-fn describe<'a>(errors: impl IntoIterator<Item = ValidationError<'a>>) -> String {
-    let describe_one = |error: ValidationError<'a>| {
-        let path = error.instance_path().to_string();
-        let path = if path.is_empty() { "/" } else { &path };
-        // The message counts the items, but an error does not keep a long array.
-        if matches!(error.kind(), ValidationErrorKind::AdditionalItems { .. })
-            && error.instance().is_null()
-        {
-            return format!("{path:.MAX_VIOLATION_CHARS$}: Additional items are not allowed");
-        }
-        // Mask the rejected value, because it may be a secret and clients log their errors.
-        let message = error.masked().to_string();
-        format!("{path:.MAX_VIOLATION_CHARS$}: {message:.MAX_VIOLATION_CHARS$}")
-    };
-    errors.into_iter().take(MAX_LISTED_VIOLATIONS).map(describe_one).collect::<Vec<_>>().join("; ")
 }

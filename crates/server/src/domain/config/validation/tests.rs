@@ -132,7 +132,7 @@ fn syntax_errors_have_line_and_column() {
     }
     assert_eq!(check_syntax(ContentType::Text, "{"), None);
     let twice = check_syntax(ContentType::parse_or_text("yaml"), "a: 1\na: 2\n").unwrap();
-    assert_eq!(twice.text, "invalid YAML: duplicate mapping key `a` is not allowed here");
+    assert_eq!(twice.text, "invalid YAML: duplicate mapping key");
     for kind in ["json", "yaml", "xml"] {
         let text = check_syntax(ContentType::parse_or_text(kind), "[<").expect(kind).text;
         assert!(

@@ -165,7 +165,13 @@ pub(crate) async fn update(request: NativeRequest) -> NativeResult<Json<McpUpdat
     let path =
         PolicyPath::authorize(request.caller(), actor, &allowed, request_approval, emergency)
             .map_err(ai_failed)?;
-    let write = AiWrite { name: &allowed, source: &source, path: &path, deadline: app.deadline() };
+    let write = AiWrite {
+        name: &allowed,
+        caller: request.caller(),
+        source: &source,
+        path: &path,
+        deadline: app.deadline(),
+    };
     let AiWritten { output: version, rollout } =
         update::update(&app.ai, write, version.as_deref(), update).await.map_err(ai_failed)?;
     let namespace = allowed.namespace().as_str().to_owned();

@@ -28,6 +28,7 @@ use crate::api::state::App;
 use crate::codec::bounded_json::parse_measured;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
+use crate::domain::config::masking::rejection::UnreadableParts;
 use crate::domain::config::restore::past_state::{InvalidTarget, RestoreTarget};
 use crate::domain::config::restore::plan::{RestorePlan, RestoreScope};
 use crate::domain::config::restore::{self, RestoreBatchError, RestoreItem, VersionOrigin};
@@ -211,6 +212,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<RestoreRe
         }
     }
     let items = caller.authorize_all(changes)?;
+    let unreadable = UnreadableParts::of(caller, &items);
     let mode = WriteMode::from_dry_run(batch.dry_run);
     let result = if batch.request_approval {
         let attaches = batch.attach;
@@ -223,6 +225,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<RestoreRe
         write::directly(&request, items, options, None).await.map_err(RolloutError::Failed)
     };
     let result = result.map_err(|error| {
+        let error = write::restrict(error, &unreadable);
         if let RolloutError::Failed(failure) = &error {
             return write_error(app, failure, &expected);
         }

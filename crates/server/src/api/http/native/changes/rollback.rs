@@ -20,6 +20,7 @@ use crate::api::native_types::config::ChangesResult;
 use crate::audit::Outcome;
 use crate::auth::{Allowed, Denied, Write};
 use crate::domain::config::atomic_changes::{self, ChangeOptions, RollbackTarget};
+use crate::domain::config::masking::rejection::UnreadableParts;
 use crate::domain::config::{check_author, read_note, redelivery, write_report};
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
@@ -228,6 +229,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<ChangesRe
         None
     };
     let is_recovery = body.redeliver.is_some_and(|it| redelivery::is_recovery(node, Revision(it)));
+    let unreadable = UnreadableParts::of(caller, &items);
     let result = if let Some(MatchingRevert::Exact(id)) = revert {
         rollback.revert(&request, id, &items).await
     } else if body.request_approval && !is_recovery {
@@ -240,7 +242,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<ChangesRe
         write::directly(&request, items, options, None).await.map_err(RolloutError::Failed)
     };
     let result = result.map_err(|error| {
-        let response = rollback.error_response(error);
+        let response = rollback.error_response(write::restrict(error, &unreadable));
         let Some(MatchingRevert::Wider(id)) = revert else { return response };
         Box::new(response.with_default_code().with_detail("revertRollout", &id.to_string()))
     })?;

@@ -9,6 +9,7 @@ use crate::audit::{AuditEvent, Outcome};
 use crate::auth::{Allowed, Write};
 use crate::domain::config::atomic_changes::{self, ChangeOptions};
 use crate::domain::config::listeners::Wait;
+use crate::domain::config::masking::rejection::UnreadableParts;
 use crate::domain::config::write_report;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
@@ -91,6 +92,12 @@ pub(super) async fn for_approval(
         warnings,
         ..ChangesResult::default()
     })
+}
+
+/// Limits the error of a rollback or a restore to what the caller may see of the stored content.
+pub(super) fn restrict(error: RolloutError, unreadable: &UnreadableParts) -> RolloutError {
+    let RolloutError::Failed(failure) = error else { return error };
+    RolloutError::Failed(unreadable.restrict(failure))
 }
 
 /// Records an action on a rollout. The audit log has all of them, but omits the ordinary config

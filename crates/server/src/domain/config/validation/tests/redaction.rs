@@ -1,4 +1,4 @@
-//! Errors quote no value of a config.
+//! Errors quote no value of a config, and syntax errors no name.
 
 const SECRET: &str = "hunter2";
 
@@ -27,7 +27,7 @@ fn schema_error_names_path_without_value() {
 /// Surrounds a secret with every pair of special characters, and checks that no error quotes
 /// it.
 #[test]
-fn syntax_error_omits_value() {
+fn syntax_error_omits_values_and_names() {
     let well_formed = r#"{"wellFormed": ["json", "yaml", "toml", "xml", "properties"]}"#;
     let schema = r#"{"schemas": [{"dataId": "d", "schema": true}]}"#;
     let mut affixes: Vec<String> =
@@ -43,6 +43,10 @@ fn syntax_error_omits_value() {
         (well_formed, "xml", "<password>VALUE</password>"),
         (well_formed, "xml", "<db password='VALUE'/>"),
         (well_formed, "properties", "password=VALUE"),
+        (well_formed, "yaml", "VALUE: 1\nVALUE: 2\n"),
+        (well_formed, "toml", "VALUE = 1\nVALUE = 2\n"),
+        (well_formed, "toml", "VALUE = 1\n[VALUE.a]\n"),
+        (well_formed, "xml", "<VALUE VALUE='1' VALUE='2'></a>"),
     ] {
         let mut rejected = 0;
         for before in &affixes {

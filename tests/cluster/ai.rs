@@ -15,7 +15,6 @@ mod mcp_storage;
 mod mcp_versions;
 mod nacos_documents;
 mod permissions;
-mod policy;
 mod registry_api;
 mod samples;
 mod standard_files;

@@ -1,6 +1,7 @@
 //! Tests of authentication, authorization and the audit log.
 
 mod access_changes;
+mod access_table;
 mod audit;
 mod authorization;
 mod cli_input;

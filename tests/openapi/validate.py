@@ -26,12 +26,8 @@ UNEXPECTED_STATUSES = {408, 500}
 NACOS_PARAMETERS = {"accessToken", "username", "password", "namespaceId", "tenant"}
 # The tests that send the same parameters to all routes, including those that ignore them.
 SWEEPS = (
-    "ai_permission_covers_only_its_name",
-    "every_config_write_obeys_policy",
     "every_name_of_namespace_is_authorized_and_used",
     "every_native_read_is_marked_stale_without_quorum",
-    "every_route_authorizes_its_caller",
-    "masked_read_user_gets_no_secret_from_any_route",
     "secrets_never_leak",
 )
 

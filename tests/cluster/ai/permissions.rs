@@ -7,7 +7,6 @@ use super::samples::{
     server_path,
 };
 use crate::auth::fixture::{AuthCluster, FORBIDDEN, PASSWORD, admin_command, admin_ok};
-use crate::auth::route_coverage::{routes, with_query};
 use crate::harness::{GrpcClient, GrpcMessage, READY_TIMEOUT, TestResponse, wait_until};
 
 const OWN: &str = "dev:*:ai/weather";
@@ -94,7 +93,6 @@ async fn ai_permission_covers_only_its_name() {
     check_viewer_reads_only_its_name(&registry).await;
     check_grpc_requests_are_authorized(&registry).await;
     check_author_cannot_write_other_names(&registry).await;
-    check_no_route_shows_or_changes_other_data(&registry).await;
     check_other_permissions_and_router_headers(&registry).await;
     check_permission_is_explained(&registry).await;
     check_references_need_naming_permission(&registry).await;
@@ -182,46 +180,9 @@ async fn check_author_cannot_write_other_names(registry: &Registry) {
     }
 }
 
-/// Sweeps the route table with requests for the hidden name, and for its config and service.
-async fn check_no_route_shows_or_changes_other_data(registry: &Registry) {
-    let service = "/nacos/v1/ns/instance?namespaceId=dev&serviceName=agent@@unseen";
-    let service = format!("{service}&ip=127.7.0.2&port=7002&ephemeral=false");
-    assert_eq!(registry.call(registry.admin(), "POST", &service).await.status, 200);
-    let query = format!(
-        "tenant=dev&namespaceId=dev&namespace=dev&group=agent&groupName=agent&dataId={HIDDEN}\
-         &name={HIDDEN}&mcpName={HIDDEN}&agentName={HIDDEN}&from=1&content=x&search=blur\
-         &serviceName=agent@@unseen&ip=127.0.0.1&port=7003&pageNo=1&pageSize=9"
-    );
-    // Some v1 routes report an error with status 200, so compare the data instead of statuses.
-    let stored = async || {
-        let history = "/quorate/v1/history?namespace=dev&limit=1";
-        let history = registry.call(registry.admin(), "GET", history).await;
-        assert_eq!(history.status, 200, "{history:?}");
-        let mut history: Value = serde_json::from_slice(&history.body).unwrap();
-        assert!(history["records"][0].is_object(), "{history}");
-        (history["records"].take(), registry.instances("agent@@unseen").await)
-    };
-    let (before, mut readable) = (stored().await, 0);
-    for (method, path, _) in routes() {
-        let path = with_query(&path, &query);
-        let shows = |response: &TestResponse| {
-            let text = String::from_utf8_lossy(&response.body);
-            response.status == 200 && (text.contains(HIDDEN) || text.contains("127.7.0.2"))
-        };
-        let response = registry.call(&registry.author, &method, &path).await;
-        assert!(!shows(&response), "{method} {path}: {response:?}");
-        if method == "GET" {
-            readable +=
-                usize::from(shows(&registry.call(registry.auth.token("dev"), "GET", &path).await));
-        }
-    }
-    assert_eq!(stored().await, before);
-    assert!(readable > 20, "only {readable} routes show this data to a permitted user");
+async fn check_other_permissions_and_router_headers(registry: &Registry) {
     let own_config = "/nacos/v1/cs/configs?tenant=dev&group=agent&dataId=weather";
     registry.denied(&registry.author, "GET", own_config).await;
-}
-
-async fn check_other_permissions_and_router_headers(registry: &Registry) {
     let path = format!("{MCP}?namespaceId=dev&mcpName=weather");
     // `dev` has `dev:*:*`, and `one` has only a `config/` permission.
     registry.ok(registry.auth.token("dev"), "GET", &path).await;

@@ -7,7 +7,8 @@ mod placeholder;
 mod promotion;
 mod replace;
 mod review;
-mod route_sweep;
+mod terminal;
+mod validation_errors;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_core::content::Md5;
@@ -18,10 +19,11 @@ use crate::harness::{GrpcClient, TestResponse};
 
 /// The text that every secret contains.
 const MARKER: &str = "Zx9marker";
-const RULES: &str = r#"{"keys": ["*password*", "*secret*", "*key"], "configs": ["*/*.pem"]}"#;
+pub(super) const RULES: &str =
+    r#"{"keys": ["*password*", "*secret*", "*key"], "configs": ["*/*.pem"]}"#;
 
 /// The data ID and the content of each config. `@@` stands for a secret.
-const CONFIGS: [(&str, &str); 10] = [
+pub(super) const CONFIGS: [(&str, &str); 10] = [
     ("app.yaml", "port: 80\ndb:\n  password: @@\n"),
     ("block.yaml", "tls:\n  key: |\n    first\n    @@\n"),
     ("alias.yaml", "shared: &x @@\npassword: *x\n"),
@@ -34,7 +36,7 @@ const CONFIGS: [(&str, &str); 10] = [
     ("cipher-AES-a.properties", "a=@@"),
 ];
 
-fn content(template: &str, version: &str) -> String {
+pub(super) fn content(template: &str, version: &str) -> String {
     template.replace("@@", &format!("{MARKER}{version}"))
 }
 

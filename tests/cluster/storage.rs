@@ -8,6 +8,7 @@ pub(crate) mod disk_faults;
 mod encryption;
 mod fd_exhaustion;
 mod file_modes;
+mod kept_stores;
 mod log_repair;
 mod memory_limit;
 #[cfg(target_os = "linux")]
@@ -17,3 +18,5 @@ mod restore_revision;
 mod s3_backup;
 mod s3_options;
 pub(crate) mod scheduled_backup;
+mod stopped_node;
+mod unreadable;

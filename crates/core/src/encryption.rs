@@ -43,8 +43,8 @@ pub enum DecryptFailure {
     WrongKey(KeyId),
     /// A record has a valid checksum but an invalid authentication tag.
     #[error(
-        "a record fails authentication with encryption key \"{0}\", so the file was modified: \
-         use another backup, or rejoin the cluster with an empty data directory"
+        "a record fails authentication with encryption key \"{0}\", so the file was modified; \
+         use another copy of the data"
     )]
     Modified(KeyId),
 }

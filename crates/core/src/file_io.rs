@@ -44,6 +44,30 @@ pub fn is_fd_exhausted(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
+/// Returns a function that adds `path` to the message of an error, and keeps its kind.
+pub fn at_path(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+/// Returns whether `error` prevented access to a file whose content may be intact, as a missing
+/// permission or a failing disk does. A missing file is not inaccessible, and neither is one whose
+/// corrupt content led to an invalid request.
+#[must_use]
+pub fn is_inaccessible(error: &io::Error) -> bool {
+    use io::ErrorKind as Kind;
+    // List the other cases, because `EIO` has no kind.
+    !matches!(
+        error.kind(),
+        Kind::NotFound
+            | Kind::UnexpectedEof
+            | Kind::InvalidData
+            | Kind::InvalidInput
+            | Kind::FileTooLarge
+            | Kind::OutOfMemory
+            | Kind::Other
+    )
+}
+
 /// Calls `open`, and retries while file descriptors are exhausted. Blocks.
 ///
 /// # Errors

@@ -298,29 +298,24 @@ impl LogStore {
     /// [`LogError::Locked`], [`LogError::Corrupt`], [`LogError::NewerFormat`],
     /// [`LogError::NewerRecord`], [`LogError::Io`].
     pub fn open(dir: &Path, options: LogOptions) -> Result<(Self, LogHandle), LogError> {
-        Self::open_on(&Host::default(), dir, options)
-    }
-
-    /// Opens the log like [`LogStore::open`], using `host` for threads and I/O.
-    ///
-    /// # Errors
-    /// Fails like [`LogStore::open`].
-    pub(crate) fn open_on(
-        host: &Host,
-        dir: &Path,
-        options: LogOptions,
-    ) -> Result<(Self, LogHandle), LogError> {
-        open_on(LogDisk::on(host), dir, options)
+        open_on(LogDisk::on(&Host::default()), dir, options, None)
     }
 }
 
 /// Size of the entry cache during recovery. It is small because few entries are read again.
 const RECOVERY_CACHE_BYTES: usize = 128 << 10;
 
+/// Reads the segments, and opens them for writing without changing them.
+fn scan(dir: &Path, options: &LogOptions) -> Result<Replay, LogError> {
+    recovery::replay(dir, options.cache_bytes.min(RECOVERY_CACHE_BYTES), true, Some(&options.keys))
+}
+
+/// Opens the log. `scanned` is the result of [`scan`], if the files have not changed since.
 fn open_on(
     disk: LogDisk,
     dir: &Path,
     options: LogOptions,
+    scanned: Option<Replay>,
 ) -> Result<(LogStore, LogHandle), LogError> {
     create_dir(&disk, dir)?;
     let lock = lock(dir)?;
@@ -329,9 +324,7 @@ fn open_on(
     // A killed process may have left file names that are not durable. All future acknowledgments
     // depend on them.
     disk.host.sync_dir(dir).map_err(|e| LogError::io(dir, "fsync", e))?;
-    let cache_bytes = options.cache_bytes.min(RECOVERY_CACHE_BYTES);
-    let Replay { state, tail, summary } =
-        recovery::replay(dir, cache_bytes, true, Some(&options.keys))?;
+    let Replay { state, tail, summary } = scanned.map_or_else(|| scan(dir, &options), Ok)?;
     if let Some((path, offset)) = &summary.torn_at {
         tracing::warn!(path = %path.display(), offset, "truncated an incomplete record at the end of the Raft log");
     }

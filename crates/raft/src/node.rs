@@ -1,7 +1,7 @@
 //! The public handle of a Raft node: access to its state, status queries and shutdown.
 //!
-//! - [`startup`], `recovery`, [`identity`], [`data_dir_layout`]: open the data directory and start
-//!   the node.
+//! - [`startup`], `start_error`, `recovery`, [`identity`], [`data_dir_layout`]: open the data
+//!   directory and start the node.
 //! - [`settings`], `timing`, `version`: settings, timeouts and feature levels.
 //! - `assembly`, `base_parts`, `operations`: create and connect the node's components, and delegate
 //!   to them.
@@ -35,6 +35,7 @@ pub(crate) mod recovery;
 mod serving;
 pub mod settings;
 mod staleness;
+pub(crate) mod start_error;
 pub mod startup;
 pub(crate) mod state_machine;
 pub mod status;

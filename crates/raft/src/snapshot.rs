@@ -3,6 +3,7 @@
 //! A file gets its final name only when it is complete. `quorate_core::store::snapshot` defines the
 //! format and its checksums.
 
+pub(crate) mod failure;
 mod incoming;
 
 use std::fs;
@@ -15,10 +16,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
+use quorate_core::file_io::at_path;
 use quorate_core::file_io::slow_delete::{discard, is_discarded};
 use quorate_core::store::State;
 use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
 
+use self::failure::{describe_unreadable, log_verification_error};
 pub use self::incoming::IncomingSnapshot;
 use crate::host::Host;
 use crate::membership::format;
@@ -81,6 +84,15 @@ pub(crate) struct BuildFailures {
     pub(crate) last_error: String,
 }
 
+/// The result of [`SnapshotDir::load_newest`].
+#[derive(Debug)]
+pub(crate) struct LoadedSnapshot {
+    /// The snapshot's state, or the empty state if no snapshot is valid.
+    pub(crate) state: State,
+    /// The name and error of a newer snapshot that could not be read, and may be intact.
+    pub(crate) unreadable: Option<String>,
+}
+
 /// The snapshots of one node.
 #[derive(Debug)]
 pub struct SnapshotDir {
@@ -110,8 +122,15 @@ impl SnapshotDir {
     /// # Errors
     /// Fails if the directory cannot be read.
     pub fn open(dir: &Path, cluster_id: Arc<std::sync::OnceLock<u64>>) -> io::Result<Self> {
-        fs::create_dir_all(dir)?;
-        for entry in fs::read_dir(dir)? {
+        let snapshots = Self::open_read_only(dir, cluster_id);
+        snapshots.discard_incomplete()?;
+        Ok(snapshots)
+    }
+
+    /// Creates the directory if necessary, and discards incomplete files. Blocking.
+    pub(crate) fn discard_incomplete(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.dir)?;
+        for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let path = entry.path();
             let should_keep = path.extension().is_some_and(|suffix| suffix == SUFFIX)
@@ -122,16 +141,13 @@ impl SnapshotDir {
                 discard(&path)?;
             }
         }
-        Self::open_read_only(dir, cluster_id)
+        Ok(())
     }
 
     /// Opens the directory for reading, without modifying it.
-    pub(crate) fn open_read_only(
-        dir: &Path,
-        cluster_id: Arc<std::sync::OnceLock<u64>>,
-    ) -> io::Result<Self> {
+    pub(crate) fn open_read_only(dir: &Path, cluster_id: Arc<std::sync::OnceLock<u64>>) -> Self {
         let dir = dir.to_owned();
-        Ok(Self {
+        Self {
             dir,
             cluster_id,
             keys: Keys::default(),
@@ -141,7 +157,7 @@ impl SnapshotDir {
             last_built: Mutex::default(),
             incoming: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
-        })
+        }
     }
 
     /// Sets the keys with which snapshots are written and read.
@@ -153,11 +169,15 @@ impl SnapshotDir {
         &self.keys
     }
 
-    /// Returns the snapshot files with their log IDs, newest first.
+    /// Returns the snapshot files with their log IDs, newest first. A missing directory has none.
     pub(crate) fn files(&self) -> io::Result<Vec<(LogId, PathBuf)>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.dir)? {
-            let path = entry?.path();
+        let entries = match fs::read_dir(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
+            entries => entries.map_err(at_path(&self.dir))?,
+        };
+        for entry in entries {
+            let path = entry.map_err(at_path(&self.dir))?.path();
             if path.extension().is_some_and(|suffix| suffix == SUFFIX)
                 && let Some(id) = path.file_stem().and_then(|stem| parse_name(stem.to_str()?))
             {
@@ -187,38 +207,47 @@ impl SnapshotDir {
         Ok(header.map_or(0, |header| header.feature_level))
     }
 
-    /// Loads the newest valid snapshot. Corrupt files are logged and left in place. Blocking.
+    /// Loads the newest valid snapshot. Corrupt and unreadable files are logged and left in place.
+    /// Blocking.
     ///
     /// # Errors
     /// Fails if the directory cannot be read, or a snapshot cannot be decrypted.
-    pub fn load_newest(&self) -> io::Result<Option<State>> {
-        for (id, path) in self.files()? {
+    pub(crate) fn load_newest(&self) -> Result<LoadedSnapshot, SnapshotFileError> {
+        let files = self.files().map_err(|source| SnapshotFileError::Io {
+            path: self.dir.clone(),
+            op: "list",
+            source,
+        })?;
+        let mut unreadable = None;
+        for (id, path) in files {
             match snapshot::read_with_keys(&path, &self.keys) {
                 Ok((state, _)) => {
                     *self.verified.lock() = Some(id);
-                    return Ok(Some(state));
+                    return Ok(LoadedSnapshot { state, unreadable });
                 }
-                Err(SnapshotFileError::Encryption(error)) => return Err(invalid(error)),
-                Err(error) => log_verification_error(&id, &path, &error),
+                Err(error @ SnapshotFileError::Encryption(_)) => return Err(error),
+                Err(error) => {
+                    log_verification_error(&id, &path, &error);
+                    unreadable = unreadable.or_else(|| describe_unreadable(&error));
+                }
             }
         }
-        Ok(None)
+        Ok(LoadedSnapshot { state: State::default(), unreadable })
     }
 
-    /// Makes the newest snapshot file the current snapshot. Reads only its file header, to keep
-    /// startup fast. [`Self::verify_newest`] reads the rest. Blocking.
+    /// Makes the newest snapshot file up to `applied` the current snapshot. Reads only its header,
+    /// to keep startup fast. [`Self::verify_newest`] reads the rest. Blocking.
     ///
     /// # Errors
     /// Fails if a file cannot be read.
-    pub fn adopt_newest(&self, purged: Option<LogId>) -> io::Result<()> {
-        let verified = *self.verified.lock();
+    pub fn adopt_newest(&self, purged: Option<LogId>, applied: Option<LogId>) -> io::Result<()> {
         for (id, path) in self.files()? {
             if Some(id) < purged {
                 // The log was purged past this snapshot, so it is useless. Raft builds a new one.
                 return Ok(());
             }
-            if verified.is_some_and(|verified| id > verified) {
-                // Skip a file that is newer than the loaded one: `load_newest` found it corrupt.
+            if Some(id) > applied {
+                // The state would have come from this file if `load_newest` could read it.
                 continue;
             }
             match snapshot::read_header(&path) {
@@ -423,10 +452,6 @@ impl SnapshotDir {
             tracing::warn!(%error, "failed to delete old snapshots");
         }
     }
-}
-
-fn log_verification_error(id: &LogId, path: &Path, error: &SnapshotFileError) {
-    tracing::error!(index = id.index, path = %path.display(), %error, "snapshot verification failed");
 }
 
 /// Reads the state in a received file, and checks that it is intact and at `position`.

@@ -11,6 +11,7 @@ use crate::auth::fixture::{
 };
 use crate::harness::{
     Cluster, Options, QUORATE, READY_TIMEOUT, Writers, cluster_command, quorate, wait_until,
+    wait_until_eq,
 };
 
 async fn start_old(options: &Options) -> Cluster {
@@ -119,12 +120,14 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
             assert_stage_data(&auth, earlier).await;
         }
         // An upgrade keeps the on-disk store. The rollback to a release that cannot read row files
-        // moves it aside, once.
-        let is_moved_aside = stage > 0 && !old_release_reads_row_files().await;
+        // moves it aside, and the next upgrade deletes that copy.
+        let is_moved_aside = stage == 1 && !old_release_reads_row_files().await;
         for node in auth.cluster.nodes() {
             let is_rejected =
                 |number| node.data_dir().join(format!("sled/store.bad.{number}")).exists();
-            assert_eq!([1, 2].map(is_rejected), [is_moved_aside, false], "{}", node.log());
+            wait_until_eq([is_moved_aside, false], async || [1, 2].map(is_rejected)).await;
+            let is_rebuilt = node.log().contains("rebuilding the on-disk store");
+            assert!(!is_rebuilt || stage > 0, "{}", node.log());
         }
     }
     let history = writers.stop().await;

@@ -255,7 +255,7 @@ async fn store_works_on_separate_volume() {
         assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("written"), "{scenario}");
         assert_store_layout(&cluster).await;
     }
-    assert!(data.join("sled/store.bad.1").exists());
+    assert!(!data.join("sled/store.bad.1").exists());
 
     // The store directory can also be a symlink, populated by a restore.
     let mut new = cluster.prepare_second(&Options::default());

@@ -19,11 +19,11 @@ pub(super) async fn recover(node: &Node, flags: &[&str]) -> CommandOutput {
     quorate(&[&["cluster", "recover", "--data-dir", dir.to_str().unwrap()], flags].concat()).await
 }
 
-async fn alarms(client: &Client) -> String {
+pub(super) async fn alarms(client: &Client) -> String {
     cluster_status(client).await["asked"]["problems"].to_string()
 }
 
-async fn wait_for_alarm(client: &Client, part: &str) -> String {
+pub(super) async fn wait_for_alarm(client: &Client, part: &str) -> String {
     let find = async || Some(alarms(client).await).filter(|it| it.contains(part));
     wait_until(part, READY_TIMEOUT, find).await
 }

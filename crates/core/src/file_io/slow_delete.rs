@@ -118,10 +118,15 @@ fn remove(path: &Path, throttle: &mut dyn FnMut() -> io::Result<()>) -> io::Resu
         metadata.is_file() && metadata.nlink() == 1 && metadata.len() > TRUNCATE_STEP_BYTES;
     // Hold the lock until the file is unlinked, so that no reader opens the truncated file.
     let mut locked = None;
-    if is_large {
-        locked = lock_and_truncate(path, metadata.len(), throttle)?;
-        if locked.is_none() {
-            return Ok(false);
+    match is_large.then(|| File::options().write(true).open(path)) {
+        None => {}
+        // Another user's file cannot be truncated, but it can be unlinked.
+        Some(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        Some(file) => {
+            locked = lock_and_truncate(file?, metadata.len(), throttle)?;
+            if locked.is_none() {
+                return Ok(false);
+            }
         }
     }
     fs::remove_file(path)?;
@@ -133,11 +138,10 @@ fn remove(path: &Path, throttle: &mut dyn FnMut() -> io::Result<()>) -> io::Resu
 /// Locks a file and truncates it to at most `TRUNCATE_STEP_BYTES`. Returns the locked file, or
 /// `None` if it is being read.
 fn lock_and_truncate(
-    path: &Path,
+    file: File,
     bytes: u64,
     throttle: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<Option<File>> {
-    let file = File::options().write(true).open(path)?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Ok(None),

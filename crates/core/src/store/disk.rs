@@ -3,14 +3,15 @@
 //!
 //! The source of truth is the latest snapshot plus the Raft log. Apply waits for this store only
 //! when its queue is full, and never for a rebuild. A directory that fails to open, or whose rows
-//! do not match the stored state header, is moved aside and rebuilt. A full disk suspends only this
-//! store.
+//! do not match the stored state header, is rebuilt. The caller decides whether the old one may be
+//! deleted. A full disk suspends only this store.
 
 mod background_sync;
-pub(super) mod directory;
+pub mod directory;
 pub(super) mod history;
 mod load;
 mod merged_batch;
+mod probe;
 mod queue;
 mod rebuild;
 mod row_cipher;
@@ -31,6 +32,7 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -39,6 +41,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 pub use self::history::history_file_key;
+pub use self::probe::{StoreHeader, StorePosition};
 use self::queue::Message;
 use self::writer::DiskWriter;
 use self::writer_state::WriterShared;
@@ -99,18 +102,28 @@ pub enum LoadResult {
     Valid(State),
     /// The directory is missing or empty.
     Empty,
-    /// The directory is corrupt or unsupported, and must be moved aside and rebuilt.
+    /// The directory cannot be loaded, and must be rebuilt.
     Unusable {
         /// A description of the problem, for logging.
         reason: String,
-        /// Whether loading failed for lack of disk space or file descriptors. The directory may
-        /// then be intact.
-        is_resource_exhausted: bool,
-        /// Whether only the last writes are missing, which is normal after a power loss.
-        is_unclean_shutdown: bool,
+        /// The kind of problem.
+        fault: StoreFault,
     },
     /// The directory cannot be decrypted. It must be left in place.
     Undecryptable(EncryptionError),
+}
+
+/// The reason why a store cannot be loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreFault {
+    /// The content is corrupt or unsupported.
+    Corrupt,
+    /// Only the last writes are missing, which is normal after a power loss.
+    UncleanShutdown,
+    /// A file cannot be read or written. Its content may be intact.
+    Inaccessible,
+    /// Disk space or file descriptors are exhausted. The content may be intact.
+    ResourceExhausted,
 }
 
 /// The row changes made by one group of applied log entries, to be written atomically.
@@ -161,6 +174,8 @@ pub(super) enum StorageError {
     UncleanShutdown,
     #[error("malformed {0}")]
     Malformed(&'static str),
+    #[error("{}: malformed {part}", path.display())]
+    MalformedFile { path: PathBuf, part: &'static str },
     #[error("unsupported store format version {0}")]
     Format(u32),
     #[error("an earlier release stored a key with a zero byte; one rebuild converts it")]
@@ -174,10 +189,22 @@ pub(super) enum StorageError {
 }
 
 impl StorageError {
-    fn is_resource_exhausted(&self) -> bool {
-        let (Self::Io(error) | Self::Sled(sled::Error::Io(error))) = self else { return false };
-        matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    fn fault(&self) -> StoreFault {
+        if matches!(self, Self::UncleanShutdown) {
+            return StoreFault::UncleanShutdown;
+        }
+        let (Self::Io(error) | Self::Sled(sled::Error::Io(error))) = self else {
+            return StoreFault::Corrupt;
+        };
+        if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
             || file_io::is_fd_exhausted(error)
+        {
+            StoreFault::ResourceExhausted
+        } else if file_io::is_inaccessible(error) {
+            StoreFault::Inaccessible
+        } else {
+            StoreFault::Corrupt
+        }
     }
 }
 
@@ -189,72 +216,29 @@ pub struct DiskStore {
 }
 
 impl DiskStore {
-    /// Creates the store's parent directory and returns the subdirectory that the other functions
-    /// take. The parent may be a mount point or a symlink to another disk. Blocks.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
-    pub fn prepare_dir(parent: &Path) -> io::Result<PathBuf> {
-        directory::prepare_dir(parent)
-    }
-
-    /// Records that the store belongs to node `owner`. Discards the store if it belonged to another
-    /// node, which can happen when a disk is reused. Blocks.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
-    pub fn claim_ownership(dir: &Path, owner: &str) -> io::Result<()> {
-        directory::claim_ownership(dir, owner)
-    }
-
-    /// Returns the store's directory within `parent`, without changing anything on disk.
-    #[must_use]
-    pub fn store_dir(parent: &Path) -> PathBuf {
-        directory::store_dir(parent)
-    }
-
-    /// Moves the store's parent directory to `target`. If `parent` is a symlink or a mount point,
-    /// discards its contents instead, since they can be rebuilt. Blocks.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
-    pub fn move_away(parent: &Path, target: &Path) -> io::Result<()> {
-        directory::move_away(parent, target)
-    }
-
     /// Loads the state from the store's directory into memory, and closes sled again. Blocks.
     #[must_use]
     pub fn load(dir: &Path, options: &DiskOptions) -> LoadResult {
         let loaded = sled_db::catch_sled_panic(|| {
-            directory::finish_swap(dir)?;
+            directory::resume_swap(dir)?;
             if directory::is_absent(dir)? {
                 return Ok(None);
             }
-            if !directory::record_open_attempt(dir)? {
-                return Err(StorageError::OpenInterrupted);
-            }
-            let state = sled_db::catch_sled_panic(|| load::read(dir, options));
-            directory::clear_open_attempts(dir)?;
-            state.map(Some)
+            probe::check_all_files(dir)?;
+            probe::with_attempt_limit(dir, || load::read(dir, options)).map(Some)
         });
         match loaded {
             Ok(Some(state)) => LoadResult::Valid(state),
             Ok(None) => LoadResult::Empty,
             Err(StorageError::Encryption(error)) => LoadResult::Undecryptable(error),
-            Err(error) => LoadResult::Unusable {
-                is_resource_exhausted: error.is_resource_exhausted(),
-                is_unclean_shutdown: matches!(error, StorageError::UncleanShutdown),
-                reason: error.to_string(),
-            },
+            Err(error) => LoadResult::Unusable { fault: error.fault(), reason: error.to_string() },
         }
     }
 
-    /// Moves an unusable directory to `<dir>.bad.<n>`. The newest two such copies are kept.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
-    pub fn quarantine(dir: &Path) -> io::Result<PathBuf> {
-        directory::quarantine(dir)
+    /// Reads only the state header of a store, which need not be loadable. Needs no key. Blocks.
+    #[must_use]
+    pub fn read_header(dir: &Path) -> StoreHeader {
+        probe::read_header(dir)
     }
 
     /// Starts the writer thread, which opens or creates the directory. If that fails, the store
@@ -266,9 +250,22 @@ impl DiskStore {
     /// # Errors
     /// Returns an error if the thread cannot be spawned.
     pub fn open(dir: &Path, options: &DiskOptions, loaded: &State) -> io::Result<Self> {
+        Self::spawn(dir, options, Some(loaded))
+    }
+
+    /// Starts the store suspended. It leaves the directory alone until [`DiskStore::rebuild`].
+    ///
+    /// # Errors
+    /// Returns an error if the thread cannot be spawned.
+    pub fn suspended(dir: &Path, options: &DiskOptions) -> io::Result<Self> {
+        Self::spawn(dir, options, None)
+    }
+
+    fn spawn(dir: &Path, options: &DiskOptions, loaded: Option<&State>) -> io::Result<Self> {
         let shared = Arc::new(WriterShared::new(options.clone()));
+        shared.suspended.store(loaded.is_none(), Ordering::Release);
         let writer = DiskWriter::new(dir.to_path_buf(), options.clone(), Arc::clone(&shared));
-        let history = loaded.all_history().cloned().collect();
+        let history = loaded.map(|state| state.all_history().cloned().collect());
         let thread = std::thread::Builder::new()
             .name("store-disk".to_owned())
             .spawn(|| writer.run(history))?;
@@ -316,7 +313,8 @@ impl DiskStore {
     }
 
     /// Queues a rebuild of the directory from `store`. Use it after installing a snapshot, after
-    /// moving an unusable directory aside, and to resume from a suspension.
+    /// moving an unusable directory aside, and to resume from a suspension. The rebuild begins by
+    /// deleting the directory.
     ///
     /// [`DiskStore::sync`] waits for the result. During the rebuild, [`DiskStore::submit`] drops
     /// batches instead of blocking, because the changes are read from `store`. [`DiskStore::close`]
@@ -339,6 +337,12 @@ impl DiskStore {
     #[must_use]
     pub fn is_suspended(&self) -> bool {
         self.shared.is_suspended()
+    }
+
+    /// Returns the error of the last rebuild, if it failed.
+    #[must_use]
+    pub fn rebuild_error(&self) -> Option<String> {
+        self.shared.rebuild_error.lock().clone()
     }
 
     /// Returns the backlog of queued batches and merged changes.

@@ -16,14 +16,14 @@ use super::restore::{RESTORED_DIRS, RestoreError, RestoreOptions, RestorePlan, R
 use super::survivor::{self, SurvivingState};
 use crate::node::data_dir_layout::{self, CATCH_UP_MARKER};
 use crate::node::identity::{Identity, RECOVERY_MARKER};
-use crate::node::recovery::{self, io_error};
-use crate::node::startup::StartError;
+use crate::node::recovery;
+use crate::node::start_error::{StartError, io_error};
 
 /// The locked data directory of a stopped member.
 #[derive(Debug)]
 pub struct Survivor {
-    /// The ID of the cluster that the node belongs to.
-    pub cluster_id: u64,
+    /// The ID of the cluster that the node belongs to. Without `node.json`, it may be unknown.
+    pub cluster_id: Option<u64>,
     /// The node's newest state.
     pub data: SurvivingState,
     data_dir: PathBuf,
@@ -36,7 +36,15 @@ pub struct Survivor {
 /// # Errors
 /// [`StartError::Identity`] if the identity is unreadable.
 pub fn cluster_of(data_dir: &Path) -> Result<Option<u64>, StartError> {
-    Ok(Identity::read_for_recovery(data_dir)?.and_then(|identity| identity.cluster_id()))
+    Ok(member_identity(data_dir)?.and_then(|identity| identity.cluster_id()))
+}
+
+/// Returns the identity of a data directory that may have the data of a cluster.
+fn member_identity(data_dir: &Path) -> Result<Option<Identity>, StartError> {
+    Ok(match Identity::read_for_recovery(data_dir)? {
+        None => Identity::substitute(data_dir)?,
+        identity => identity.filter(|it| it.cluster_id().is_some() || it.is_recovering()),
+    })
 }
 
 impl Survivor {
@@ -47,11 +55,10 @@ impl Survivor {
     pub fn open(data_dir: &Path, keys: &Keys) -> Result<Self, RestoreError> {
         let no_data = || RestoreError::NoData(data_dir.to_owned());
         // Check before locking, which would create a misspelled directory.
-        cluster_of(data_dir)?.ok_or_else(no_data)?;
+        member_identity(data_dir)?.ok_or_else(no_data)?;
         let lock = recovery::lock(data_dir)?;
-        let identity = Identity::read_for_recovery(data_dir).map_err(StartError::Identity)?;
-        let identity = identity.ok_or_else(no_data)?;
-        let cluster_id = identity.cluster_id().ok_or_else(no_data)?;
+        let identity = member_identity(data_dir)?.ok_or_else(no_data)?;
+        let cluster_id = identity.cluster_id();
         let source = if identity.is_recovering() {
             identity.set_aside_for_recovery(data_dir).map_err(StartError::Identity)?;
             identity.set_aside_dir()
@@ -91,15 +98,26 @@ impl Survivor {
     /// Gives the files that root has created to the user as which the node runs.
     fn keep_owner(&self) -> io::Result<()> {
         let (dir, aside) = (&self.data_dir, self.set_aside_dir());
-        let owner = fs::metadata(dir.join(RECOVERY_MARKER))?;
+        // A substitute for the identity belongs to root too, so the old data must tell the owner.
+        let old = [
+            dir.join(RECOVERY_MARKER),
+            aside.join("raft"),
+            aside.join("snapshot"),
+            aside.join("sled"),
+        ];
+        let mut owners = old.iter().filter_map(|path| fs::metadata(path).ok());
+        let Some(owner) = owners.find(|it| it.uid() != 0) else { return Ok(()) };
         let mut paths = vec![dir.join("node.json"), dir.join("LOCK")];
+        // On a separate volume, the old files are in a new subdirectory of that volume.
+        let name = aside.file_name().unwrap_or_default();
+        paths.extend(["raft", "snapshot", "sled", "audit"].map(|it| dir.join(it).join(name)));
         paths.extend([aside.join("node.json"), aside.join("node.tmp"), aside]);
         for name in RESTORED_DIRS {
             paths.extend(data_dir_layout::data_files(&dir.join(name))?);
             paths.push(dir.join(name));
         }
         let is_roots = |path: &&PathBuf| path.symlink_metadata().is_ok_and(|it| it.uid() == 0);
-        if owner.uid() != 0 && paths.first().is_some_and(|identity| is_roots(&identity)) {
+        if paths.first().is_some_and(|identity| is_roots(&identity)) {
             for path in paths.iter().filter(is_roots) {
                 lchown(path, Some(owner.uid()), Some(owner.gid()))?;
             }

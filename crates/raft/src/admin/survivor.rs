@@ -8,8 +8,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_core::encryption::Keys;
-use quorate_core::store::disk::{DiskStore, LoadResult};
+use quorate_core::encryption::{EncryptionError, Keys};
+use quorate_core::file_io::is_inaccessible;
+use quorate_core::store::disk::{LoadResult, directory};
 use quorate_core::store::snapshot::{self, SnapshotFileError};
 use quorate_core::store::{State, Store};
 
@@ -18,11 +19,11 @@ use super::verify_data_dir::{Findings, load_copy};
 use crate::integrity::fence::read_divergence;
 use crate::log::watermark::WatermarkRecord;
 use crate::log::{LogError, StoppedLog};
-use crate::node::recovery::io_error;
-use crate::node::startup::StartError;
+use crate::node::start_error::{StartError, io_error};
 use crate::node::state_machine::apply_offline;
 use crate::node::version::FEATURE_LEVEL;
 use crate::snapshot::SnapshotDir;
+use crate::snapshot::failure::describe_unreadable;
 use crate::types::{LogId, NodeId, log_id, revision_of};
 
 /// The newest state of a stopped node.
@@ -41,7 +42,8 @@ fn applied(state: &State) -> Option<LogId> {
 /// Reads the data of the node with this ID. The caller has locked the directory. Blocking.
 pub(super) fn read(dir: &Path, node: NodeId, keys: &Keys) -> Result<SurvivingState, RestoreError> {
     let mut damage = Vec::new();
-    let store = Store::new(newest_copy(dir, keys, &mut damage)?);
+    let NewestCopy { state, unreadable, newest_snapshot } = newest_copy(dir, keys, &mut damage)?;
+    let store = Store::new(state);
     if store.feature_level() > FEATURE_LEVEL {
         return Err(StartError::NewerFeatureLevel(store.feature_level()).into());
     }
@@ -59,8 +61,12 @@ pub(super) fn read(dir: &Path, node: NodeId, keys: &Keys) -> Result<SurvivingSta
     }
     let state = store.snapshot();
     let watermark = WatermarkRecord::read(dir, node).map_err(io_error("read the log watermark"))?;
-    let recorded = watermark.and_then(|it| it.last.max(it.floor.and_then(|floor| floor.last)));
-    if let Some(last) = reached.max(recorded).filter(|last| Some(*last) > applied(&state)) {
+    let expected = reached.max(watermark.and_then(|it| it.reached())).max(newest_snapshot);
+    let missing = expected.filter(|last| Some(*last) > applied(&state));
+    if let Some(file) = unreadable.filter(|_| missing.is_some() || reached.is_none()) {
+        return Err(StartError::Inaccessible(file).into());
+    }
+    if let Some(last) = missing {
         damage.push(format!(
             "the node had reached revision {}, but its data is readable only up to revision {}",
             revision_of(last.index),
@@ -75,32 +81,56 @@ pub(super) fn read(dir: &Path, node: NodeId, keys: &Keys) -> Result<SurvivingSta
     Ok(SurvivingState { state, damage })
 }
 
-/// Returns the on-disk store or the newest valid snapshot, whichever is newer.
-fn newest_copy(dir: &Path, keys: &Keys, damage: &mut Vec<String>) -> Result<State, RestoreError> {
-    let store_dir = DiskStore::store_dir(&dir.join("sled"));
+/// The newest state that can be read without the log.
+struct NewestCopy {
+    state: State,
+    /// The name and error of a file that could not be read, and may have a newer state.
+    unreadable: Option<String>,
+    /// The position in the newest snapshot's name.
+    newest_snapshot: Option<LogId>,
+}
+
+/// Reads the on-disk store or the newest valid snapshot, whichever is newer.
+fn newest_copy(
+    dir: &Path,
+    keys: &Keys,
+    damage: &mut Vec<String>,
+) -> Result<NewestCopy, RestoreError> {
+    let store_dir = directory::store_dir(&dir.join("sled"));
+    let mut unreadable = None;
     let stored = match load_copy(&store_dir, keys, &mut Findings::default()) {
         Ok(LoadResult::Valid(state)) => state,
+        Ok(LoadResult::Undecryptable(error)) if !dir.join("raft").exists() => {
+            return Err(StartError::Encryption(EncryptionError { path: store_dir, ..error }).into());
+        }
         // The store only repeats the snapshot and the log, which also report a missing key.
-        Ok(LoadResult::Empty | LoadResult::Unusable { .. } | LoadResult::Undecryptable(_))
-        | Err(_) => State::default(),
+        Ok(LoadResult::Empty | LoadResult::Unusable { .. } | LoadResult::Undecryptable(_)) => {
+            State::default()
+        }
+        Err(error) => {
+            unreadable = is_inaccessible(&error).then(|| error.to_string());
+            State::default()
+        }
     };
     let snapshots = SnapshotDir::open_read_only(&dir.join("snapshot"), Arc::default());
-    let (level, files) = match snapshots.and_then(|it| Ok((it.newest_level()?, it.files()?))) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(stored),
-        listed => listed.map_err(io_error("list the snapshots"))?,
-    };
+    let level = snapshots.newest_level().map_err(io_error("list the snapshots"))?;
+    let files = snapshots.files().map_err(io_error("list the snapshots"))?;
+    let newest_snapshot = files.first().map(|(id, _)| *id);
     // The data of a newer release may look corrupt.
     if level > FEATURE_LEVEL {
         return Err(StartError::NewerFeatureLevel(level).into());
     }
     for (_, path) in files.iter().filter(|(id, _)| Some(*id) > applied(&stored)) {
         match snapshot::read_with_keys(path, keys) {
-            Ok((state, _)) => return Ok(state),
+            Ok((state, _)) => return Ok(NewestCopy { state, unreadable, newest_snapshot }),
             Err(error @ SnapshotFileError::Encryption(_)) => return Err(error.into()),
-            Err(error) => damage.push(error.to_string()),
+            Err(error) => match describe_unreadable(&error) {
+                Some(file) => unreadable = unreadable.or(Some(file)),
+                None => damage.push(error.to_string()),
+            },
         }
     }
-    Ok(stored)
+    Ok(NewestCopy { state: stored, unreadable, newest_snapshot })
 }
 
 /// Applies the entries that follow the store's state without a gap.

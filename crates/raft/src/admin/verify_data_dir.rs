@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use quorate_core::encryption::{DecryptFailure, EncryptionError, Keys};
-use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult};
+use quorate_core::file_io::at_path;
+use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult, directory};
 use quorate_core::store::snapshot::{self, SnapshotFileError};
 
 use crate::integrity::fence::read_divergence;
@@ -16,6 +17,7 @@ use crate::log::watermark::{WATERMARK_FILE, WatermarkRecord};
 use crate::log::{self, LogError};
 use crate::node::identity::{Identity, IdentityError, has_interrupted_restore};
 use crate::snapshot::SnapshotDir;
+use crate::snapshot::failure::describe_unreadable;
 use crate::types::{LogId, NodeId, describe_position as position, log_id};
 
 /// The results of a check, as one line per finding.
@@ -73,7 +75,7 @@ pub fn verify(data_dir: &Path, keys: &Keys) -> Result<Findings, VerifyError> {
     let earlier_errors = findings.errors.len();
     let last = raft_log(&data_dir.join("raft"), newest, watermark, keys, &mut findings);
     let is_log_intact = findings.errors.len() == earlier_errors;
-    let applied = store(&DiskStore::store_dir(&data_dir.join("sled")), keys, &mut findings);
+    let applied = store(&directory::store_dir(&data_dir.join("sled")), keys, &mut findings);
     if applied > newest.max(last) {
         // A power loss can cause this too, but only a watermark can rule out damage.
         if watermark.is_some() && is_log_intact {
@@ -146,11 +148,8 @@ fn watermark(data_dir: &Path, node: NodeId, findings: &mut Findings) -> Option<W
 
 /// Verifies each snapshot, and returns the log ID of the newest valid one.
 fn snapshots(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> {
-    let files = match SnapshotDir::open_read_only(dir, Arc::new(OnceLock::new()))
-        .and_then(|it| it.files())
-    {
+    let files = match SnapshotDir::open_read_only(dir, Arc::new(OnceLock::new())).files() {
         Ok(files) => files,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
         Err(error) => {
             findings.errors.push(format!("snapshots: {error}"));
             return None;
@@ -178,7 +177,10 @@ fn snapshots(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> 
                     Err(error) => findings.errors.push(format!("snapshot: {error}")),
                 }
             }
-            Err(error) => findings.errors.push(format!("snapshot: {error}")),
+            Err(error) => {
+                let error = describe_unreadable(&error).unwrap_or_else(|| error.to_string());
+                findings.errors.push(format!("snapshot: {error}"));
+            }
         }
     }
     newest
@@ -231,6 +233,10 @@ fn raft_log(
         }
         Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
             findings.errors.push(format!("log: not found in {}", dir.display()));
+            None
+        }
+        Err(LogError::Io { path, source, .. }) => {
+            findings.errors.push(format!("log: {}: {source}", path.display()));
             None
         }
         Err(error) => {
@@ -315,7 +321,7 @@ fn load_copy_at(
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let entries = fs::read_dir(from)?;
+    let entries = fs::read_dir(from).map_err(at_path(from))?;
     fs::create_dir_all(to)?;
     for entry in entries {
         let entry = entry?;
@@ -323,7 +329,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
         if entry.file_type()?.is_dir() {
             copy(&entry.path(), &target)?;
         } else {
-            fs::copy(entry.path(), target)?;
+            fs::copy(entry.path(), target).map_err(at_path(&entry.path()))?;
         }
     }
     Ok(())

@@ -177,10 +177,4 @@ impl Inventory {
         // Segment names have a fixed width, so they sort by age.
         self.files.iter().rfind(|file| file.role == FileRole::Segment)?.key.clone()
     }
-
-    /// Returns whether the on-disk store is known to use only `key`.
-    pub(crate) fn store_uses(&self, key: &KeyFingerprint) -> bool {
-        let mut store = self.files.iter().filter(|file| file.role == FileRole::Store).peekable();
-        store.peek().is_some() && store.all(|file| file.key.as_ref() == Some(key))
-    }
 }

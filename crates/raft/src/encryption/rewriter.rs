@@ -272,7 +272,7 @@ impl Rewriter {
         self.tasks.host().run_blocking(delete).await??;
         failpoint::point("rewrite-discarded");
         if has_store {
-            self.replica.disk.rebuild(&self.replica.store).await;
+            self.replica.rebuild_store().await.map_err(io::Error::other)?;
             self.replica.disk.sync().await.map_err(io::Error::other)?;
             self.has_rebuilt = true;
         }

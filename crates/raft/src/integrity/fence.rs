@@ -8,24 +8,23 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use quorate_core::file_io::at_path;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::advice::LostDataAdvice;
 use crate::log::LogHandle;
 use crate::log::watermark::Watermark;
 use crate::node::data_dir_layout::DIVERGED_FILE;
 use crate::types::{LogId, Vote, describe_position, term_of};
 
-/// The action that an operator takes on a diverged node.
-pub(crate) const DIVERGENCE_REMEDY: &str = "its data may hold the only copy of a write, so save it \
-     with `quorate backup --stale`; then move its data directory aside and start it empty";
-
 /// Returns the reason that is recorded in the data directory of a diverged node.
 pub(crate) fn read_divergence(data_dir: &Path) -> io::Result<Option<String>> {
-    match std::fs::read(data_dir.join(DIVERGED_FILE)) {
+    let path = data_dir.join(DIVERGED_FILE);
+    match std::fs::read(&path) {
         Ok(reason) => Ok(Some(String::from_utf8_lossy(&reason).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
+        Err(error) => Err(at_path(&path)(error)),
     }
 }
 
@@ -160,8 +159,14 @@ impl Fence {
         let reason = self.divergence().unwrap_or_default();
         format!(
             "this node's data has diverged from the cluster's: {reason}. After a restart, the node \
-             serves no clients and keeps its data: {DIVERGENCE_REMEDY}"
+             serves no clients and keeps its data: {}",
+            self.divergence_remedy()
         )
+    }
+
+    /// Returns the action that an operator takes if this node has diverged.
+    pub(super) fn divergence_remedy(&self) -> String {
+        LostDataAdvice::for_watermark(&self.watermark.record()).after_divergence()
     }
 }
 

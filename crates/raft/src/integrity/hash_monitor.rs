@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use super::fence::{DIVERGENCE_REMEDY, Fence};
+use super::fence::Fence;
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::state::Handshakes;
 use crate::membership::transfer::LeaderTransfer;
@@ -149,7 +149,7 @@ impl HashMonitor {
             "data diverged: this node serves no clients and does not vote, because {reason}"
         );
         self.alarms.drop_matching(|it| matches!(it, AlarmKind::Diverged(_)));
-        let alarm = Alarm::new(condition, DIVERGENCE_REMEDY);
+        let alarm = Alarm::new(condition, self.fence.divergence_remedy());
         self.alarms.set(AlarmKind::Diverged(self.peers.id), Some(alarm), Duration::ZERO);
         loop {
             self.transfer.run(None).await;

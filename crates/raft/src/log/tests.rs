@@ -69,7 +69,7 @@ impl TestLog {
 
     async fn open(dir: TempDir, options: LogOptions) -> Result<Self, LogError> {
         let disk = LogDisk::default();
-        let (mut store, handle) = open_on(disk.clone(), dir.path(), options.clone())?;
+        let (mut store, handle) = open_on(disk.clone(), dir.path(), options.clone(), None)?;
         let reader = store.get_log_reader().await;
         Ok(Self { dir, options, disk, store, handle, reader })
     }

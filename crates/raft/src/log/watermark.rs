@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Buf, BufMut};
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
+use quorate_core::file_io::at_path;
 
 use super::disk::is_resource_exhausted;
 use crate::host::Host;
@@ -72,11 +73,22 @@ impl WatermarkRecord {
     /// Reads the watermark of `node`. Returns `None` if the file is missing, is corrupt, or belongs
     /// to an earlier identity of the data directory.
     pub(crate) fn read(data_dir: &Path, node: NodeId) -> io::Result<Option<Self>> {
-        match std::fs::read(data_dir.join(WATERMARK_FILE)) {
-            Ok(bytes) => Ok(Self::decode(&bytes).filter(|record| record.owner.node == node)),
+        Ok(Self::read_of_any_node(data_dir)?.filter(|record| record.owner.node == node))
+    }
+
+    /// Reads the watermark of a data directory whose identity may be unknown.
+    pub(crate) fn read_of_any_node(data_dir: &Path) -> io::Result<Option<Self>> {
+        let path = data_dir.join(WATERMARK_FILE);
+        match std::fs::read(&path) {
+            Ok(bytes) => Ok(Self::decode(&bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+            Err(error) => Err(at_path(&path)(error)),
         }
+    }
+
+    /// Returns the last entry that the log is known to have had.
+    pub(crate) fn reached(&self) -> Option<LogId> {
+        self.last.max(self.floor.and_then(|floor| floor.last))
     }
 
     /// Returns whether a log with this last entry and vote lacks a record that was durable.

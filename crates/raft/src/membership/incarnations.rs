@@ -11,6 +11,7 @@ use std::fmt;
 
 use parking_lot::Mutex;
 
+use crate::integrity::advice::LostDataAdvice;
 use crate::types::{LogId, LogIndex, Member, NodeId};
 
 /// An incarnation: one process running on a data directory.
@@ -62,7 +63,7 @@ struct KnownIncarnation {
 }
 
 /// The reason why a node must not participate in the cluster. The message includes the remedy, and
-/// is sent to the rejected node.
+/// is sent to the rejected node. A replica can reject the only voter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HandshakeRejection {
     #[error(
@@ -72,20 +73,21 @@ pub(crate) enum HandshakeRejection {
     Retired(NodeId),
     #[error(
         "another process has the same node ID {0:016x}: its data directory was copied, or \
-         restored from an outdated copy; stop the node that uses the copy and start it with an \
-         empty data directory"
+         restored from an outdated copy; stop the node that uses the copy. To use that node \
+         again: {advice}",
+        advice = LostDataAdvice::UnknownMembership
     )]
     DuplicateId(NodeId),
     #[error(
         "the data directory of node {id:016x} is an outdated copy: its start count is {starts}, \
-         but the cluster has already seen {seen}; move the directory aside and start the node \
-         with an empty one"
+         but the cluster has already seen {seen}; {}",
+        LostDataAdvice::UnknownMembership
     )]
     OutdatedStartCount { id: NodeId, starts: u64, seen: u64 },
     #[error(
         "the data directory of node {id:016x} is an outdated copy: its log ends at index {last}, \
-         but the node has acknowledged index {acknowledged}; move the directory aside and start \
-         the node with an empty one"
+         but the node has acknowledged index {acknowledged}; {}",
+        LostDataAdvice::HasOtherVoters
     )]
     OutdatedLog { id: NodeId, last: LogIndex, acknowledged: LogIndex },
 }

@@ -11,12 +11,6 @@ use tokio::time::Instant;
 
 use crate::types::NodeId;
 
-/// The remedy for the permanent loss of a quorum. It follows a condition such as "if their data is
-/// lost".
-pub(crate) const RECOVERY_ADVICE: &str = "keep this node's data, which may be newer than any backup: \
-     save it with `quorate backup --stale FILE`, then stop all nodes and run `quorate cluster recover \
-     --data-dir DIR` on the surviving node with the highest revision";
-
 /// An alarm with its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alarm {
@@ -51,6 +45,8 @@ pub enum AlarmKind {
     Diverged(NodeId),
     /// The on-disk store cannot be written.
     Store,
+    /// An old on-disk store was kept, and takes up disk space.
+    KeptStore,
     /// The data is near or over its quota.
     DataQuota,
     /// The resource with this name, which all namespaces share, is nearly full.

@@ -24,6 +24,7 @@ use crate::encryption::rewriter::{Rewriter, RewriterParts};
 use crate::encryption::rotation::KeyRotator;
 use crate::ephemeral::sync::InstanceSync;
 use crate::integrity::hash_monitor::HashMonitor;
+use crate::integrity::kept_stores;
 use crate::integrity::log_repair::LogRepair;
 use crate::membership::alarm_monitor::MemberMonitor;
 use crate::membership::bootstrap::Bootstrapper;
@@ -221,5 +222,9 @@ impl ClusterTasks {
         tasks.essential("bootstrap", self.bootstrapper.run());
         tasks.essential("handshakes", self.prober.run(self.conflicts));
         tasks.restartable("member alarms", MemberMonitor::new(context), MemberMonitor::run);
+        // A simulation has no on-disk store.
+        if !context.tasks.host().is_simulated() {
+            tasks.restartable("old store cleanup", context.clone(), kept_stores::watch);
+        }
     }
 }

@@ -4,6 +4,7 @@
 pub(crate) mod discarded_files;
 pub(crate) mod snapshotter;
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,8 @@ pub(crate) struct Maintenance {
     backlog: CompactionBacklog,
     retry_delay: Duration,
     rebuilt_at: Option<Instant>,
+    /// The reason why the last rebuild could not begin.
+    rebuild_obstacle: Option<String>,
 }
 
 /// Progress that earlier processes made toward the next snapshot. Without it, a node that restarts
@@ -116,6 +119,7 @@ impl Maintenance {
             backlog,
             retry_delay: MIN_RETRY_DELAY,
             rebuilt_at: None,
+            rebuild_obstacle: None,
         }
     }
 
@@ -213,19 +217,33 @@ impl Maintenance {
 
     async fn rebuild_store(&mut self) {
         let disk = &self.replica.disk;
+        let failure = self.rebuild_obstacle.clone().or_else(|| disk.rebuild_error());
+        // Without a failure, the delay leaves time for a rebuild that succeeds.
+        let delay = if failure.is_some() { Duration::ZERO } else { REBUILD_RETRY_DELAY * 2 };
         let alarm = disk.is_suspended().then(|| {
-            let condition =
-                "on-disk store suspended: sled/ cannot be written, so new history stays in memory";
+            let cause = failure.map(|it| format!(". Its rebuild failed: {it}")).unwrap_or_default();
+            let condition = format!(
+                "on-disk store suspended: sled/ cannot be written, so new history stays in \
+                 memory{cause}"
+            );
             Alarm::new(condition, "free space on its disk, or check this node's log for the cause")
         });
-        // The alarm delay spans two rebuild attempts, so no alarm is raised if the next one
-        // succeeds.
-        self.alarms.set(AlarmKind::Store, alarm, REBUILD_RETRY_DELAY * 2);
+        self.alarms.set(AlarmKind::Store, alarm, delay);
         let waited = self.rebuilt_at.is_none_or(|at| at.elapsed() >= REBUILD_RETRY_DELAY);
         if disk.is_suspended() && waited {
             self.rebuilt_at = Some(Instant::now());
-            disk.rebuild(&self.replica.store).await;
+            self.rebuild_obstacle = self.begin_rebuild().await.err().map(|it| it.to_string());
         }
+    }
+
+    async fn begin_rebuild(&self) -> io::Result<()> {
+        let replica = Arc::clone(&self.replica);
+        let prepare = move || replica.retention.vacate().map(|()| replica.retention.has_store());
+        if self.tasks.host().run_blocking(prepare).await?? {
+            // The fault that suspended the store may have damaged the snapshot too.
+            self.snapshotter.replace_if_damaged().await;
+        }
+        self.replica.rebuild_store().await.map_err(io::Error::other)
     }
 }
 

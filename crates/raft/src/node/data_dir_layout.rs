@@ -6,7 +6,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_core::store::disk::DiskStore;
+use quorate_core::file_io::LOST_AND_FOUND;
+use quorate_core::file_io::slow_delete::is_discarded;
 use rustix::fs::{Access, access};
 
 use crate::log::watermark::WATERMARK_FILE;
@@ -99,7 +100,6 @@ pub(crate) fn set_aside(
     for name in CLUSTER_DATA.into_iter().chain(secret) {
         let path = data_dir.join(name);
         let moved = match path.try_exists() {
-            Ok(true) if name == STORE => DiskStore::move_away(&path, &aside.join(name)),
             Ok(true) => move_entry(&path, aside, name),
             absent_or_error => absent_or_error.map(drop),
         };
@@ -141,6 +141,13 @@ pub(crate) fn data_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(entries.iter().filter(|it| is_data_file(&it.file_name())).map(fs::DirEntry::path).collect())
 }
 
+/// Returns the entries of `sled/`, which has no files of the operator.
+fn store_entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
+    entries.retain(|it| it.file_name() != LOST_AND_FOUND && !is_set_aside_dir(&it.file_name()));
+    Ok(entries.iter().map(fs::DirEntry::path).filter(|path| !is_discarded(path)).collect())
+}
+
 /// Moves the node's files in `dir` into a subdirectory of `dir`. Staying on the same file system
 /// avoids a copy, which would need free space. A symlink in `aside` points to the subdirectory, so
 /// that `aside` is still a complete data directory.
@@ -148,7 +155,7 @@ fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
     let aside_name = aside.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let target = dir.join(aside_name);
     fs::create_dir_all(&target)?;
-    for path in data_files(dir)? {
+    for path in if name == STORE { store_entries(dir)? } else { data_files(dir)? } {
         fs::rename(&path, target.join(path.file_name().unwrap_or_default()))?;
     }
     File::open(&target)?.sync_all()?;
@@ -163,8 +170,6 @@ fn move_contents(dir: &Path, aside: &Path, name: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::file_io::LOST_AND_FOUND;
-
     use super::*;
 
     #[test]
@@ -183,6 +188,24 @@ mod tests {
         set_aside(temp_dir.path(), &aside, SecretSource::Generated).unwrap();
         assert!(own.iter().all(|name| aside.join("audit").join(name).exists()));
         assert!(foreign.iter().all(|name| audit.join(name).exists()));
+    }
+
+    #[test]
+    fn set_aside_keeps_stores_on_linked_disk() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let data = temp_dir.path().join("data");
+        let disk = temp_dir.path().join("disk");
+        fs::create_dir(&data).unwrap();
+        for name in ["store", "store.bad.1", LOST_AND_FOUND] {
+            fs::create_dir_all(disk.join(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(&disk, data.join(STORE)).unwrap();
+        let aside = data.join("given-up.1");
+        for _ in 0..2 {
+            set_aside(&data, &aside, SecretSource::Generated).unwrap();
+        }
+        assert!(aside.join("sled/store").exists() && aside.join("sled/store.bad.1").exists());
+        assert!(data.join("sled").join(LOST_AND_FOUND).exists() && !disk.join("store").exists());
     }
 
     #[test]

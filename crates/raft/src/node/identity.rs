@@ -7,6 +7,8 @@
 //! A node that leaves its cluster for another one moves its data into a subdirectory, which is
 //! itself a valid data directory. It has a new identity from its next start.
 
+mod substitute;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -51,11 +53,8 @@ pub enum IdentityError {
         /// The parse error.
         reason: String,
     },
-    /// The directory has a Raft log or snapshots but no `node.json`, so it was modified externally.
-    #[error(
-        "{0} contains Raft data but no node.json: move the directory aside and start the node \
-         with an empty data directory"
-    )]
+    /// The directory has a node's data but no `node.json`, so it was modified externally.
+    #[error("{0} contains a node's data but no node.json")]
     MissingIdentity(PathBuf),
     /// A restore into this directory was interrupted.
     #[error("{0} contains an interrupted restore: run `quorate backup restore` again")]
@@ -252,9 +251,7 @@ impl Identity {
             }
             (false, false) => {
                 data_dir_layout::check_movable(data_dir)?;
-                fs::rename(&self.path, data_dir.join(RECOVERY_MARKER))
-                    .and_then(|()| sync_directory_of(&self.path))
-                    .map_err(|source| MoveError { path: self.path.clone(), source })?;
+                self.write_recovery_marker(data_dir)?;
                 quorate_core::failpoint::point("recover-begun");
             }
         }
@@ -447,7 +444,13 @@ const SMALL_BYTES: usize = 4096;
 /// Returns the file system's error.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temp_path = path.with_extension("tmp");
-    overwrite_in_place(&temp_path, bytes)?;
+    match overwrite_in_place(&temp_path, bytes) {
+        // Replace a spare file that another user has left.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && temp_path.exists() => {
+            fs::remove_file(&temp_path).and_then(|()| overwrite_in_place(&temp_path, bytes))?;
+        }
+        written => written?,
+    }
     let is_small = bytes.len() <= SMALL_BYTES;
     let is_exchanged =
         is_small && renameat_with(CWD, &temp_path, CWD, path, RenameFlags::EXCHANGE).is_ok();

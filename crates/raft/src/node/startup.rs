@@ -25,8 +25,9 @@ use super::identity::Identity;
 use super::identity_store::IdentityStore;
 use super::metrics::NodeMetrics;
 use super::notifications::Notifications;
-use super::recovery::{Opened, io_error, open};
+use super::recovery::{Opened, open};
 use super::settings::NodeSettings;
+use super::start_error::io_error;
 use super::state_machine::{Checkpoints, Raft, Replica, StateMachine, TermStarts};
 use super::supervisor::Supervisor;
 use super::tasks::NodeTasks;
@@ -51,7 +52,7 @@ use crate::types::{LogId, NodeId, log_id};
 use crate::write::pending::PendingProposals;
 use crate::write::quota::DataQuota;
 
-pub use super::recovery::StartError;
+pub use super::start_error::StartError;
 
 /// Idle time before a peer connection is pinged, and time to wait for the response before closing
 /// it.
@@ -223,8 +224,19 @@ async fn assemble(
     runtime: tokio::runtime::Handle,
     caller_runtime: tokio::runtime::Handle,
 ) -> Result<(Node, ClusterTasks), StartError> {
-    let Opened { lock, identity, cluster, mut log, handle, fence, snapshots, state, disk, rebuild } =
-        opened;
+    let Opened {
+        lock,
+        identity,
+        cluster,
+        mut log,
+        handle,
+        fence,
+        snapshots,
+        state,
+        disk,
+        retention,
+        rebuild,
+    } = opened;
     let id = identity.node_id();
     let host = settings.host.clone();
     let credentials = credentials(&settings, &identity)?;
@@ -249,6 +261,7 @@ async fn assemble(
         progress,
         snapshots,
         disk,
+        retention,
         keyring: Arc::clone(&settings.keyring),
         host: host.clone(),
         checkpoints: Checkpoints::default(),
@@ -256,8 +269,8 @@ async fn assemble(
         term_starts: TermStarts::default(),
         naming: Arc::new(naming::Registry::new(id, identity.starts(), clock.dates())),
     });
-    if rebuild {
-        applied.disk.rebuild(&applied.store).await;
+    if rebuild && let Err(reason) = applied.rebuild_store().await {
+        tracing::warn!(%reason, "cannot replace the on-disk store");
     }
     credentials.security.iter().for_each(|security| security.set_store(&applied.store));
     let network = Network::new(&credentials, &cluster, &handle);

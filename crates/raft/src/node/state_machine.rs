@@ -28,6 +28,7 @@ use super::clock::ClusterClock;
 use super::version::FEATURE_LEVEL;
 use crate::encryption::keyring::Keyring;
 use crate::host::Host;
+use crate::integrity::store_retention::{KeepReason, StoreRetention};
 use crate::membership::format;
 use crate::read::applied_index::AppliedIndex;
 use crate::snapshot::{RaftSnapshot, SnapshotDir, SnapshotFile};
@@ -56,6 +57,7 @@ pub(crate) struct Replica {
     pub(crate) progress: AppliedIndex,
     pub(crate) snapshots: Arc<SnapshotDir>,
     pub(crate) disk: DiskStore,
+    pub(crate) retention: StoreRetention,
     pub(crate) keyring: Arc<Keyring>,
     pub(crate) host: Host,
     /// The state hashes at the latest checkpoint commands.
@@ -68,6 +70,13 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    /// Queues a rebuild of the on-disk store, unless the old store must be kept.
+    pub(crate) async fn rebuild_store(&self) -> Result<(), KeepReason> {
+        self.retention.check_rebuild()?;
+        self.disk.rebuild(&self.store).await;
+        Ok(())
+    }
+
     /// Returns the cluster's committed feature level, which every member supports. At least 1.
     pub(crate) fn feature_level(&self) -> u32 {
         self.store.feature_level().max(1)
@@ -398,7 +407,9 @@ impl StateMachine {
         {
             tracing::warn!(%error, "failed to switch to the encryption key of the installed snapshot");
         }
-        replica.disk.rebuild(&replica.store).await;
+        if let Err(reason) = replica.rebuild_store().await {
+            tracing::warn!(%reason, "cannot replace the on-disk store with the installed snapshot");
+        }
     }
 }
 

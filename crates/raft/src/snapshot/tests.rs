@@ -20,7 +20,7 @@ fn at(index: u64) -> (State, SnapshotMeta) {
 /// Opens the snapshot directory as a starting node does.
 fn open_dir(temp_dir: &Path) -> SnapshotDir {
     let dir = SnapshotDir::open(temp_dir, Arc::new(OnceLock::from(7))).unwrap();
-    dir.adopt_newest(None).unwrap();
+    dir.adopt_newest(None, dir.newest_position().unwrap()).unwrap();
     dir
 }
 
@@ -62,8 +62,8 @@ fn loaded_snapshot_is_verified_and_corrupt_one_is_not_adopted() {
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
     let dir = SnapshotDir::open(temp_dir.path(), Arc::new(OnceLock::from(7))).unwrap();
-    assert_eq!(dir.load_newest().unwrap().unwrap().header().applied, Some((1, 5)));
-    dir.adopt_newest(None).unwrap();
+    assert_eq!(dir.load_newest().unwrap().state.header().applied, Some((1, 5)));
+    dir.adopt_newest(None, Some(log_id(1, 5))).unwrap();
     assert_eq!(dir.current().unwrap().meta.last_log_id, Some(log_id(1, 5)));
     assert_eq!(dir.verified(), Some(log_id(1, 5)));
 }

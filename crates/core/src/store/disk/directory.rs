@@ -1,4 +1,4 @@
-//! Management of the sled directory: swapping in a rebuild, moving corrupt copies aside, syncing,
+//! Management of the sled directory: swapping in a rebuild, moving unusable copies aside, syncing,
 //! and crash cleanup.
 
 use std::collections::BTreeSet;
@@ -8,11 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::failpoint;
-use crate::file_io::slow_delete::{discard, is_discarded};
-use crate::file_io::{LOST_AND_FOUND, retry_on_fd_exhaustion};
+use crate::file_io::slow_delete::discard;
+use crate::file_io::{LOST_AND_FOUND, at_path, retry_on_fd_exhaustion};
 
-/// Number of corrupt directories kept for diagnosis.
-const MAX_QUARANTINED: usize = 2;
 /// The directory is considered unusable after this many attempts to open it that never returned.
 const MAX_OPEN_ATTEMPTS: usize = 3;
 
@@ -32,20 +30,23 @@ const STORE_DIR: &str = "store";
 /// Staging directory for migrating the files that earlier releases wrote directly into the parent.
 const MIGRATION_DIR: &str = "store.moving";
 /// Name of sled's main data file, its log. A directory that has this file contains a store.
-const SLED_LOG: &str = "db";
+pub(super) const SLED_LOG: &str = "db";
 
 /// Returns the store's directory: a subdirectory of `root`, which can be renamed even if `root` is
 /// a mount point or a symlink. Returns `root` itself while it still has the layout of an earlier
 /// release.
-pub(super) fn store_dir(root: &Path) -> PathBuf {
+#[must_use]
+pub fn store_dir(root: &Path) -> PathBuf {
     let (store, log) = (root.join(STORE_DIR), root.join(SLED_LOG));
     if log.exists() { root.to_path_buf() } else { store }
 }
 
-/// Creates the parent directory, and moves an earlier release's files into the store's
-/// subdirectory.
-pub(super) fn prepare_dir(root: &Path) -> io::Result<PathBuf> {
-    fs::create_dir_all(root)?;
+/// Moves an earlier release's files into the store's subdirectory of `root`, and returns that
+/// subdirectory. `root` may be a mount point or a symlink to another disk. Blocks.
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn migrate_layout(root: &Path) -> io::Result<PathBuf> {
     for leftover in [rebuild_dir(root), retired(root), open_attempts_file(root)] {
         discard(&leftover)?;
     }
@@ -66,50 +67,43 @@ pub(super) fn prepare_dir(root: &Path) -> io::Result<PathBuf> {
         fs::rename(&log, moving.join(SLED_LOG))?;
     }
     if moving.exists() {
-        discard(&store)?;
+        if store.exists() {
+            quarantine(&store)?;
+        }
         fs::rename(&moving, &store)?;
     }
     Ok(store)
 }
 
-/// Records which node the store belongs to. Discards another node's store, because it could be
-/// mistaken for this node's state. Keeps a store without a recorded owner, as earlier releases
-/// wrote it.
-pub(super) fn claim_ownership(dir: &Path, owner: &str) -> io::Result<()> {
-    let owner_file = sibling(dir, ".owner");
-    let recorded_owner = match fs::read_to_string(&owner_file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        recorded_owner => Some(recorded_owner?),
-    };
-    if recorded_owner.as_deref() == Some(owner) {
-        return Ok(());
+/// Returns the ID of the node that the store belongs to. Earlier releases recorded none, and a
+/// power loss can leave the record empty. Blocks.
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn owner(dir: &Path) -> io::Result<Option<u64>> {
+    let path = sibling(dir, ".owner");
+    match fs::read(&path) {
+        Ok(text) => Ok(u64::from_str_radix(&String::from_utf8_lossy(&text), 16).ok()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(at_path(&path)(error)),
     }
-    if recorded_owner.is_some() {
-        discard(dir)?;
-    }
-    fs::write(&owner_file, owner)
 }
 
-/// Moves the parent directory to `target`. For a symlink or a mount point, discards the contents
-/// instead, since they can be rebuilt.
-pub(super) fn move_away(root: &Path, target: &Path) -> io::Result<()> {
-    if !root.is_symlink() {
-        match fs::rename(root, target) {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::ResourceBusy | io::ErrorKind::CrossesDevices
-                ) => {}
-            moved => return moved,
-        }
+/// Records that the store belongs to `node`, so that no other node mistakes it for its own when the
+/// disk is reused. Blocks.
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn set_owner(dir: &Path, node: u64) -> io::Result<()> {
+    let before = owner(dir)?;
+    if before == Some(node) {
+        return Ok(());
     }
-    for entry in fs::read_dir(root)? {
-        let entry = entry?;
-        if entry.file_name() != LOST_AND_FOUND && !is_discarded(&entry.path()) {
-            discard(&entry.path())?;
-        }
-    }
-    Ok(())
+    fs::create_dir_all(parent(dir))?;
+    let path = sibling(dir, ".owner");
+    fs::write(&path, format!("{node:016x}"))?;
+    // A power loss must not restore the previous owner.
+    if before.is_some() { File::open(path)?.sync_all() } else { Ok(()) }
 }
 
 /// Returns the directory that a rebuild writes to.
@@ -136,6 +130,13 @@ pub(super) fn swap_in(dir: &Path) -> io::Result<()> {
 
 /// Completes a `swap_in` that a crash interrupted, and discards any unfinished rebuild.
 pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
+    resume_swap(dir)?;
+    discard(&rebuild_dir(dir))?;
+    discard(&retired(dir))
+}
+
+/// Gives the directory its name if a crash interrupted [`swap_in`]. Deletes nothing.
+pub(super) fn resume_swap(dir: &Path) -> io::Result<()> {
     let retired = retired(dir);
     // A crash occurred between the two renames of the swap. The old directory is moved away only
     // after the new one is complete, so the new one can be used.
@@ -144,16 +145,18 @@ pub(super) fn finish_swap(dir: &Path) -> io::Result<()> {
         fs::rename(next, dir)?;
         sync_parent(dir)?;
     }
-    discard(&rebuild_dir(dir))?;
-    discard(&retired)
+    Ok(())
 }
 
-/// Returns whether the directory is missing or empty.
-pub(super) fn is_absent(dir: &Path) -> io::Result<bool> {
+/// Returns whether the directory is missing or empty. Blocks.
+///
+/// # Errors
+/// Returns any other I/O error.
+pub fn is_absent(dir: &Path) -> io::Result<bool> {
     match fs::read_dir(dir) {
         Ok(mut entries) => Ok(entries.next().is_none()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
-        Err(error) => Err(error),
+        Err(error) => Err(at_path(dir)(error)),
     }
 }
 
@@ -184,27 +187,50 @@ pub(super) fn remove_slowly(dir: &Path, pause: Duration) -> io::Result<()> {
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
+        result => result.map_err(at_path(path)),
     }
 }
 
-/// Moves a corrupt directory to the next `.bad.<n>` name, and discards the oldest such copies.
-pub(super) fn quarantine(dir: &Path) -> io::Result<PathBuf> {
-    let mut bad = quarantined_dirs(dir)?;
+/// Renames a store for later deletion. Blocks.
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn discard_store(dir: &Path) -> io::Result<()> {
+    discard(dir)?;
+    clear_open_attempts(dir)
+}
+
+/// Moves an unusable store to the next `<dir>.bad.<n>` name, and returns that name. Blocks.
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn quarantine(dir: &Path) -> io::Result<PathBuf> {
+    let bad = numbered_copies(dir)?;
     let next = bad.last().map_or(1, |(number, _)| number.saturating_add(1));
     let target = sibling(dir, &format!(".bad.{next}"));
     fs::rename(dir, &target)?;
-    bad.push((next, target.clone()));
-    let surplus = bad.len().saturating_sub(MAX_QUARANTINED);
-    for (_, path) in bad.iter().take(surplus) {
-        discard(path)?;
+    // The count of failed attempts follows the store, which could crash its next reader too.
+    clear_open_attempts(&target)?;
+    match fs::rename(open_attempts_file(dir), open_attempts_file(&target)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        moved => moved?,
     }
-    clear_open_attempts(dir)?;
     sync_parent(dir)?;
     Ok(target)
 }
 
-fn quarantined_dirs(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+/// Lists the stores that were moved aside from `dir`, oldest first. Blocks.
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn quarantined(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    match numbered_copies(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        copies => Ok(copies?.into_iter().map(|(_, path)| path).collect()),
+    }
+}
+
+fn numbered_copies(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let prefix = sibling(dir, ".bad.");
     let prefix = prefix.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let mut found = Vec::new();
@@ -278,12 +304,12 @@ pub(super) fn record_open_attempt(dir: &Path) -> io::Result<bool> {
     let attempts = match fs::read(&file) {
         Ok(marks) => marks.len(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-        Err(error) => return Err(error),
+        Err(error) => return Err(at_path(&file)(error)),
     };
     if attempts >= MAX_OPEN_ATTEMPTS {
         return Ok(false);
     }
-    fs::write(&file, vec![b'.'; attempts + 1])?;
+    fs::write(&file, vec![b'.'; attempts + 1]).map_err(at_path(&file))?;
     Ok(true)
 }
 
@@ -298,13 +324,13 @@ mod tests {
     use crate::file_io::slow_delete::tests::names;
 
     #[test]
-    fn prepare_dir_migrates_layout_of_earlier_release() {
+    fn layout_of_earlier_release_is_migrated() {
         let temp_dir = tempfile::tempdir().unwrap();
         let root = temp_dir.path().join("sled");
-        assert_eq!(store_dir(&root), prepare_dir(&root).unwrap());
+        assert_eq!(store_dir(&root), migrate_layout(&root).unwrap());
         // Simulate a crash during the migration, before sled's log file was moved.
-        for name in ["store.moving", "lost+found", "blobs"] {
-            fs::create_dir(root.join(name)).unwrap();
+        for name in ["store", "store.moving", "lost+found", "blobs"] {
+            fs::create_dir_all(root.join(name)).unwrap();
         }
         for name in ["db", "history", "store.moving/conf"] {
             fs::write(root.join(name), name).unwrap();
@@ -312,44 +338,28 @@ mod tests {
         fs::write(temp_dir.path().join("sled.opening"), ".").unwrap();
         assert_eq!(store_dir(&root), root);
         for _ in 0..2 {
-            let store = prepare_dir(&root).unwrap();
+            let store = migrate_layout(&root).unwrap();
             assert_eq!(
                 (store_dir(&root), names(&store)),
                 (store, ["blobs", "conf", "db", "history"].map(str::to_owned).to_vec())
             );
-            assert_eq!(names(&root), ["lost+found", "store"]);
+            assert_eq!(names(&root), ["lost+found", "store", "store.bad.1"]);
         }
         assert_eq!(names(temp_dir.path()), ["sled", "sled.opening.0.removed"]);
     }
 
     #[test]
-    fn claim_discards_store_of_another_node() {
+    fn owner_is_unknown_after_lost_write() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let store = prepare_dir(&temp_dir.path().join("sled")).unwrap();
-        let survives_claim = |owner| {
-            fs::create_dir_all(&store).unwrap();
-            claim_ownership(&store, owner).unwrap();
-            store.exists()
-        };
-        assert_eq!(["a", "a", "b", "b", "a"].map(survives_claim), [true, true, false, true, false]);
-    }
-
-    #[test]
-    fn move_away_keeps_symlink_and_discards_contents() {
-        let temp_dir = tempfile::tempdir().unwrap();
-        let (disk, link, target) = (
-            temp_dir.path().join("disk"),
-            temp_dir.path().join("sled"),
-            temp_dir.path().join("aside"),
-        );
-        fs::create_dir_all(disk.join("lost+found")).unwrap();
-        std::os::unix::fs::symlink(&disk, &link).unwrap();
-        fs::create_dir(prepare_dir(&link).unwrap()).unwrap();
-        move_away(&link, &target).unwrap();
-        assert!(link.is_symlink() && !target.exists());
-        assert_eq!(names(&disk), ["lost+found", "store.0.removed"]);
-        fs::remove_file(&link).unwrap();
-        move_away(&disk, &target).unwrap();
-        assert!(!disk.exists() && target.exists());
+        let store = temp_dir.path().join("sled/store");
+        assert_eq!(owner(&store).unwrap(), None);
+        for node in [7, 7, u64::MAX] {
+            set_owner(&store, node).unwrap();
+            assert_eq!(owner(&store).unwrap(), Some(node));
+        }
+        for lost in [&[][..], &[0; 16]] {
+            fs::write(sibling(&store, ".owner"), lost).unwrap();
+            assert_eq!(owner(&store).unwrap(), None);
+        }
     }
 }

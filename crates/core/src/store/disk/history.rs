@@ -30,7 +30,7 @@ use self::record::{HistoryFile, RecordReader, ScannedRecord};
 use super::{StorageError, directory};
 use crate::encryption::Keys;
 use crate::failpoint;
-use crate::file_io::retry_on_fd_exhaustion;
+use crate::file_io::{at_path, retry_on_fd_exhaustion};
 use crate::store::HistoryEntry;
 use crate::store::id_map::IdMap;
 
@@ -92,13 +92,14 @@ fn files(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
 }
 
 fn open_file(path: &Path, number: u32, keys: &Keys) -> Result<Arc<HistoryFile>, StorageError> {
-    let file = retry_on_fd_exhaustion(|| File::options().read(true).write(true).open(path))?;
+    let file = retry_on_fd_exhaustion(|| File::options().read(true).write(true).open(path))
+        .map_err(at_path(path))?;
     Ok(Arc::new(HistoryFile::open(file, number, path, keys)?))
 }
 
 /// Loads the history entries as of log index `applied`, sorted by ID. Their payloads stay on disk.
 /// Entries up to ID `floor_id` are known to be removed, so their records are not decoded. Also
-/// returns whether reading stopped at the end of a file instead of at a damaged or later record.
+/// returns whether reading stopped at the end of the newest file instead of at a damaged or later record.
 pub(super) fn read(
     dir: &Path,
     applied: Option<u64>,
@@ -106,9 +107,13 @@ pub(super) fn read(
     keys: &Keys,
 ) -> Result<(Vec<Arc<HistoryEntry>>, bool), StorageError> {
     let (mut entries, mut is_at_end) = (BTreeMap::new(), false);
-    for (number, path) in files(dir)? {
+    let files = files(dir)?;
+    let newest = files.last().map(|(number, _)| *number);
+    for (number, path) in files {
         let mut reader = RecordReader::open(open_file(&path, number, keys)?, 0, applied);
-        while let Some(ScannedRecord { id, location, stored }) = reader.next()? {
+        while let Some(ScannedRecord { id, location, stored }) =
+            reader.next().map_err(at_path(&path))?
+        {
             if stored.is_empty() {
                 entries.remove(&id);
             } else if id > floor_id {
@@ -117,7 +122,8 @@ pub(super) fn read(
                 entries.insert(id, Arc::new(HistoryEntry::on_disk(&row, location)?));
             }
         }
-        is_at_end = reader.is_at_end()?;
+        // An older file was synced before the next one was created, so it cannot lose its tail.
+        is_at_end = Some(number) == newest && reader.is_at_end().map_err(at_path(&path))?;
         if reader.needs_truncation()? {
             break;
         }

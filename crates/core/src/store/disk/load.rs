@@ -41,7 +41,7 @@ pub(super) fn read_sliced(
     let extent = read_extent(&db)?;
     let mut builder = StateBuilder::default();
     let mut add_row = |key: &[u8], row: &[u8]| Ok(builder.row(cipher.decrypt(key, row, dir)?)?);
-    let (history, lacks_tail) = thread::scope(|scope| {
+    let history = thread::scope(|scope| {
         let history = thread::Builder::new()
             .name("store-history".to_owned())
             .spawn_scoped(scope, || read_history(dir, &header, options))?;
@@ -53,28 +53,41 @@ pub(super) fn read_sliced(
         read_row_files(dir, extent, in_files, &mut add_row)?;
         history.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;
-    builder.merge_history(history);
+    builder.merge_history(history.builder);
+    // sled syncs more often than the history files, so a power loss cuts off their last records.
+    // Those are new entries, or the tombstones of old ones.
+    let expected = decode_header(&header)?;
+    let lacks_records =
+        history.newest_id < expected.last_history || builder.extra_count() > expected.extra_count;
+    let lacks_tail = history.is_at_end && lacks_records;
     builder
         .finish(&header)
         .map_err(|it| if lacks_tail { StorageError::UncleanShutdown } else { it.into() })
 }
 
-/// Returns a builder with the history of the state that has this header, and whether the files end
-/// before its newest entry. sled syncs more often than they do, so a power loss has that effect.
+/// The content of the history files.
+struct LoadedHistory {
+    builder: StateBuilder,
+    newest_id: u64,
+    /// Whether reading stopped at the end of the data, and not at a damaged or later record.
+    is_at_end: bool,
+}
+
+/// Reads the history of the state that has this header.
 fn read_history(
     dir: &Path,
     header: &[u8],
     options: &DiskOptions,
-) -> Result<(StateBuilder, bool), StorageError> {
+) -> Result<LoadedHistory, StorageError> {
     let header = decode_header(header)?;
     let applied = header.has_applied.then_some(header.applied_index);
     let mut builder = StateBuilder::default();
     let (entries, is_at_end) = history::read(dir, applied, header.history_floor_id, &options.keys)?;
-    let newest = entries.last().map_or(header.history_floor_id, |entry| entry.id);
+    let newest_id = entries.last().map_or(header.history_floor_id, |entry| entry.id);
     for entry in entries {
         builder.history(entry);
     }
-    Ok((builder, is_at_end && newest < header.last_history))
+    Ok(LoadedHistory { builder, newest_id, is_at_end })
 }
 
 /// A row that sled's entry locates in the row files.
@@ -145,7 +158,9 @@ fn read_row_files(
         }
     }
     match live.next() {
-        Some(_) => Err(StorageError::Malformed("row files: a record is missing")),
+        Some(row) => {
+            Err(row_files::malformed(dir, row.location.file, "row file: a record is missing"))
+        }
         None => Ok(()),
     }
 }

@@ -22,7 +22,7 @@ use super::background_sync::BackgroundSync;
 use super::rows::{RowExtent, RowLocation, entry_crc};
 use super::{StorageError, directory};
 use crate::failpoint;
-use crate::file_io::retry_on_fd_exhaustion;
+use crate::file_io::{at_path, retry_on_fd_exhaustion};
 
 const FILE_PREFIX: &str = "rows.";
 /// Size of a record's header: CRC32C, key length and row length.
@@ -32,6 +32,11 @@ const BUFFER_BYTES: usize = 128 * 1024;
 
 fn file_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{FILE_PREFIX}{number:08}"))
+}
+
+/// Returns the error for a corrupt `part` of a row file.
+pub(super) fn malformed(dir: &Path, number: u32, part: &'static str) -> StorageError {
+    StorageError::MalformedFile { path: file_path(dir, number), part }
 }
 
 /// A row file and the number of its bytes that the store uses.
@@ -49,7 +54,10 @@ fn list(dir: &Path) -> io::Result<Vec<RowFile>> {
         let name = entry.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)?.parse().ok());
         if let Some(number) = number {
-            files.push(RowFile { number, bytes: entry.metadata()?.len() });
+            files.push(RowFile {
+                number,
+                bytes: entry.metadata().map_err(at_path(&entry.path()))?.len(),
+            });
         }
     }
     files.sort_unstable_by_key(|file| file.number);
@@ -61,7 +69,7 @@ pub(super) fn list_within(dir: &Path, extent: RowExtent) -> Result<Vec<RowFile>,
     let mut files = list(dir)?;
     let newest = files.iter().find(|file| file.number == extent.newest);
     if newest.map_or(0, |file| file.bytes) < extent.end {
-        return Err(StorageError::Malformed("row files: the newest is truncated or missing"));
+        return Err(malformed(dir, extent.newest, "row file: it is truncated or missing"));
     }
     files.retain(|file| file.number < extent.newest);
     if extent.end > 0 {
@@ -115,10 +123,10 @@ impl RowFiles {
             if file.number < extent.newest {
                 older.push_back(file);
             } else if file.number > extent.newest {
-                fs::remove_file(path)?;
+                fs::remove_file(&path).map_err(at_path(&path))?;
             } else if file.bytes > extent.end {
-                let file = retry_on_fd_exhaustion(|| File::options().write(true).open(&path))?;
-                file.set_len(extent.end)?;
+                let file = retry_on_fd_exhaustion(|| File::options().write(true).open(&path));
+                file.and_then(|file| file.set_len(extent.end)).map_err(at_path(&path))?;
             }
         }
         Ok(Self {
@@ -146,10 +154,11 @@ impl RowFiles {
         };
         let lengths = [key_length.to_be_bytes(), row_length.to_be_bytes()];
         let lengths = lengths.as_flattened();
+        let crc = header_crc(lengths, key).to_be_bytes();
         let writer = self.writer()?;
-        for part in [&header_crc(lengths, key).to_be_bytes(), lengths, key, row] {
-            writer.write_all(part)?;
-        }
+        let parts: [&[u8]; 4] = [&crc, lengths, key, row];
+        let written = parts.iter().try_for_each(|part| writer.write_all(part));
+        written.map_err(|error| self.in_newest(error))?;
         self.has_unsynced_records = true;
         self.extent.end += u64::from(location.bytes);
         self.extent.live_bytes += u64::from(location.bytes);
@@ -167,7 +176,7 @@ impl RowFiles {
                 let is_new = self.extent.end == 0;
                 let path = file_path(&self.dir, self.extent.newest);
                 let open = || File::options().write(true).create(is_new).open(&path);
-                let mut file = retry_on_fd_exhaustion(open)?;
+                let mut file = retry_on_fd_exhaustion(open).map_err(at_path(&path))?;
                 file.seek(SeekFrom::Start(self.extent.end))?;
                 if is_new {
                     let dir = self.dir.clone();
@@ -179,13 +188,20 @@ impl RowFiles {
         Ok(self.writer.insert(writer))
     }
 
+    /// Adds the newest file's name to an error.
+    fn in_newest(&self, error: io::Error) -> io::Error {
+        at_path(&file_path(&self.dir, self.extent.newest))(error)
+    }
+
     fn rotate(&mut self) -> Result<(), StorageError> {
         let RowExtent { newest, end, live_bytes } = self.extent;
         let overflow = StorageError::Malformed("row files: the file number overflowed");
         let next = newest.checked_add(1).ok_or(overflow)?;
         if let Some(mut writer) = self.writer.take() {
-            writer.flush()?;
-            self.closed_file_sync.start(move || Ok(writer.get_ref().sync_data()?))?;
+            let path = file_path(&self.dir, newest);
+            writer.flush().map_err(at_path(&path))?;
+            let sync = move || Ok(writer.get_ref().sync_data().map_err(at_path(&path))?);
+            self.closed_file_sync.start(sync)?;
         }
         self.older.push_back(RowFile { number: newest, bytes: end });
         self.extent = RowExtent { newest: next, end: 0, live_bytes };
@@ -202,8 +218,8 @@ impl RowFiles {
     pub(super) fn commit(&mut self) -> Result<RowExtent, StorageError> {
         if self.has_unsynced_records {
             if let Some(writer) = &mut self.writer {
-                writer.flush()?;
-                writer.get_ref().sync_data()?;
+                let synced = writer.flush().and_then(|()| writer.get_ref().sync_data());
+                synced.map_err(|error| self.in_newest(error))?;
             }
             self.closed_file_sync.wait()?;
             self.directory_sync.wait()?;
@@ -249,6 +265,7 @@ impl RowFiles {
 
 /// A cursor over the records of one row file.
 pub(super) struct RowReader {
+    path: PathBuf,
     file: RowFile,
     source: BufReader<File>,
     /// The offset of the next record.
@@ -261,10 +278,11 @@ pub(super) struct RowReader {
 impl RowReader {
     /// Starts reading at `offset`, which must be a record boundary.
     pub(super) fn open(dir: &Path, file: RowFile, offset: u64) -> io::Result<Self> {
-        let mut source = retry_on_fd_exhaustion(|| File::open(file_path(dir, file.number)))?;
+        let path = file_path(dir, file.number);
+        let mut source = retry_on_fd_exhaustion(|| File::open(&path)).map_err(at_path(&path))?;
         source.seek(SeekFrom::Start(offset))?;
         let source = BufReader::with_capacity(BUFFER_BYTES, source);
-        Ok(Self { file, source, offset, key: Vec::new(), unread_row: 0 })
+        Ok(Self { path, file, source, offset, key: Vec::new(), unread_row: 0 })
     }
 
     /// Returns whether the last record has been returned.
@@ -277,10 +295,13 @@ impl RowReader {
         if self.is_at_end() {
             return Ok(None);
         }
-        let malformed = || StorageError::Malformed("record in a row file");
-        self.source.seek_relative(self.unread_row.into())?;
+        let malformed = || StorageError::MalformedFile {
+            path: self.path.clone(),
+            part: "record in a row file",
+        };
+        self.source.seek_relative(self.unread_row.into()).map_err(at_path(&self.path))?;
         let mut header = [[0; 4]; HEADER_BYTES / 4];
-        self.source.read_exact(header.as_flattened_mut())?;
+        self.source.read_exact(header.as_flattened_mut()).map_err(at_path(&self.path))?;
         let [crc, key_length, row_length] = header.map(u32::from_be_bytes);
         let bytes = HEADER_BYTES as u64 + u64::from(key_length) + u64::from(row_length);
         // This check also limits the allocations for lengths that are not verified yet.
@@ -288,7 +309,7 @@ impl RowReader {
             return Err(malformed());
         }
         self.key.resize(key_length as usize, 0);
-        self.source.read_exact(&mut self.key)?;
+        self.source.read_exact(&mut self.key).map_err(at_path(&self.path))?;
         let [_, lengths @ ..] = header;
         if crc != header_crc(lengths.as_flattened(), &self.key) {
             return Err(malformed());
@@ -311,9 +332,10 @@ impl RowReader {
     /// Reads the row of the current record into `row`, and verifies it against sled's checksum.
     pub(super) fn read_row(&mut self, crc: u32, row: &mut Vec<u8>) -> Result<(), StorageError> {
         row.resize(std::mem::take(&mut self.unread_row) as usize, 0);
-        self.source.read_exact(row)?;
+        self.source.read_exact(row).map_err(at_path(&self.path))?;
         if crc != entry_crc(&self.key, row) {
-            return Err(StorageError::Malformed("entry checksum in a row file"));
+            let path = self.path.clone();
+            return Err(StorageError::MalformedFile { path, part: "entry checksum in a row file" });
         }
         Ok(())
     }

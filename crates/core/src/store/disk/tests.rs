@@ -25,7 +25,7 @@ use super::rows::{Body, EntryValue, Totals, entry_crc};
 use super::scan::Slices;
 use super::sled_db::{catch_sled_panic, open_db};
 use super::sled_tree::SledTree;
-use super::{DiskError, DiskOptions, DiskStore, LoadResult, directory, load};
+use super::{DiskError, DiskOptions, DiskStore, LoadResult, StoreFault, directory, load};
 use crate::command::Command;
 use crate::file_io::slow_delete;
 use crate::store::State;
@@ -376,19 +376,16 @@ fn interrupted_swaps_are_finished() {
 }
 
 #[test]
-fn quarantine_keeps_newest_two_copies() {
+fn quarantine_deletes_no_copy() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path().join("sled");
+    let mut copies = Vec::new();
     for round in 1..=12 {
         fs::create_dir(&dir).unwrap();
-        let target = DiskStore::quarantine(&dir).unwrap();
-        assert_eq!(target, temp_dir.path().join(format!("sled.bad.{round}")));
+        copies.push(directory::quarantine(&dir).unwrap());
+        assert_eq!(copies.last(), Some(&temp_dir.path().join(format!("sled.bad.{round}"))));
     }
-    slow_delete::delete_discarded(temp_dir.path(), &mut || Ok(())).unwrap();
-    let mut names: Vec<_> =
-        fs::read_dir(temp_dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-    names.sort();
-    assert_eq!(names, ["sled.bad.11", "sled.bad.12"]);
+    assert_eq!(directory::quarantined(&dir).unwrap(), copies);
 }
 
 #[test]
@@ -400,7 +397,7 @@ fn store_is_unusable_after_repeated_interrupted_opens() {
         assert!(directory::record_open_attempt(&dir).unwrap());
     }
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Unusable { .. }));
-    DiskStore::quarantine(&dir).unwrap();
+    directory::quarantine(&dir).unwrap();
     assert!(matches!(DiskStore::load(&dir, &options()), LoadResult::Empty));
 }
 

@@ -74,9 +74,12 @@ impl DiskWriter {
         }
     }
 
-    /// Runs until the queue is closed and empty, then flushes and closes sled.
-    pub(super) fn run(mut self, history: Vec<Arc<HistoryEntry>>) {
-        self.start(history);
+    /// Runs until the queue is closed and empty, then flushes and closes sled. Without the loaded
+    /// `history`, the directory is not opened before a rebuild.
+    pub(super) fn run(mut self, history: Option<Vec<Arc<HistoryEntry>>>) {
+        if let Some(history) = history {
+            self.start(history);
+        }
         let mut closing = Vec::new();
         while let Some(messages) = self.shared.queue.take(self.idle_timeout()) {
             let is_idle = messages.is_empty();
@@ -114,6 +117,7 @@ impl DiskWriter {
 
     fn start(&mut self, history: Vec<Arc<HistoryEntry>>) {
         let opened = catch_sled_panic(|| {
+            directory::finish_swap(&self.dir)?;
             if directory::is_absent(&self.dir)? {
                 let built = rebuild(&self.dir, &self.options, &Store::default(), &self.shared);
                 return built.map(|(tree, _)| tree);
@@ -264,6 +268,8 @@ impl DiskWriter {
                 Ok(tree)
             })
         });
+        let error = caught_up.as_ref().err().filter(|it| !matches!(it, StorageError::Closing));
+        *self.shared.rebuild_error.lock() = error.map(ToString::to_string);
         self.install_tree(caught_up);
         self.rebuilt_index = self.tree.as_ref().and_then(SledTree::applied);
     }

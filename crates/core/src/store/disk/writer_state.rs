@@ -14,6 +14,8 @@ pub(super) const NO_INDEX: u64 = u64::MAX;
 pub(super) struct WriterShared {
     pub(super) queue: Queue,
     pub(super) suspended: AtomicBool,
+    /// The error of the last rebuild, if it failed.
+    pub(super) rebuild_error: Mutex<Option<String>>,
     pub(super) written: AtomicU64,
     /// The changes that have left the queue and wait to be written to sled.
     pub(super) merged: Mutex<Backlog>,
@@ -33,6 +35,7 @@ impl WriterShared {
         Self {
             queue: Queue::new(options),
             suspended: AtomicBool::new(false),
+            rebuild_error: Mutex::default(),
             written: AtomicU64::new(NO_INDEX),
             merged: Mutex::default(),
             compaction_turn: Mutex::new((0, 1)),

@@ -73,6 +73,11 @@ impl StateBuilder {
         self.state.extra.hash = self.state.extra.hash.wrapping_add(other.state.extra.hash);
     }
 
+    /// Returns the number of added rows that the state header's `extra_count` covers.
+    pub(in crate::store) const fn extra_count(&self) -> u64 {
+        self.state.extra.count
+    }
+
     fn config(&mut self, (key, entry): (GroupKey, ConfigEntry)) {
         self.state.config_hash = self.state.config_hash.wrapping_add(entry.digest(&key));
         self.state.size.add(&key, config_size(&key, &entry));

@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 
+use crate::integrity::advice::RECOVERY_ADVICE;
 use crate::membership::handshake_results::PeerInfo;
-use crate::node::alarms::{Alarm, RECOVERY_ADVICE, join_names};
+use crate::node::alarms::{Alarm, join_names};
 
 /// A node of another cluster, and the address at which it responded.
 pub(super) struct ConflictingPeer {

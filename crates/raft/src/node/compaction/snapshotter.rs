@@ -53,7 +53,8 @@ impl Snapshotter {
         }
     }
 
-    async fn replace_if_damaged(&self) {
+    /// Reads the whole current snapshot, and builds a new one if it is corrupt or missing.
+    pub(super) async fn replace_if_damaged(&self) {
         if self.is_damaged().await
             && let Err(error) = self.take_snapshot().await
         {

@@ -81,6 +81,7 @@ pub(crate) enum AlarmCode {
     RestoreUnfinished,
     TaskFailing,
     SharedCapacity,
+    StoreKept,
 }
 
 impl AlarmCode {
@@ -96,6 +97,7 @@ impl AlarmCode {
             AlarmKind::Diverged(_) => Self::DataDiverged,
             AlarmKind::BrokenLink(_) => Self::BrokenLink,
             AlarmKind::Store => Self::StoreFailing,
+            AlarmKind::KeptStore => Self::StoreKept,
             AlarmKind::DataQuota => Self::DataQuota,
             AlarmKind::Capacity(_) => Self::SharedCapacity,
             AlarmKind::Snapshot => Self::SnapshotFailing,
@@ -208,7 +210,17 @@ pub(crate) struct NodeAlarms {
     pub(crate) node: NodeId,
     /// The node's HTTP address.
     pub(crate) address: String,
-    pub(crate) alarms: Vec<RaisedAlarm>,
+    alarms: Vec<RaisedAlarm>,
+    /// The alarms with a code that release 0.7.0 does not know. One of them in `alarms` would make
+    /// it reject the whole response.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    newer: Vec<RaisedAlarm>,
+}
+
+impl NodeAlarms {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &RaisedAlarm> {
+        self.alarms.iter().chain(&self.newer)
+    }
 }
 
 /// Returns this node's alarms, except those that [`unreachable_members`] covers.
@@ -219,7 +231,8 @@ pub(crate) fn local_alarms(node: &Node) -> NodeAlarms {
         let code = AlarmCode::new(&kind, quorum)?;
         Some(RaisedAlarm { code, condition: alarm.condition, remedy: alarm.remedy })
     });
-    NodeAlarms { node: status.id, address: status.local_member.http, alarms: alarms.collect() }
+    let (newer, alarms) = alarms.partition(|it| it.code == AlarmCode::StoreKept);
+    NodeAlarms { node: status.id, address: status.local_member.http, alarms, newer }
 }
 
 /// Returns the alarms of every node that responds.

@@ -16,7 +16,7 @@ use super::super::StorageError;
 use crate::encryption::{
     EncryptionError, EncryptionHeader, FileCipher, FileKind, KeyFingerprint, Keys,
 };
-use crate::file_io::{read_into, read_range};
+use crate::file_io::{at_path, read_into, read_range};
 
 pub(super) const MAGIC: &[u8; 8] = b"quohist1";
 const ENCRYPTED_MAGIC: &[u8; 8] = b"quohist2";
@@ -82,7 +82,8 @@ impl HistoryFile {
     ) -> Result<Self, StorageError> {
         let encrypted_bytes = ENCRYPTED_MAGIC.len() + EncryptionHeader::BYTES;
         let (cipher, first_record) =
-            match parse_file_header(&read_range(&file, 0, encrypted_bytes)?) {
+            match parse_file_header(&read_range(&file, 0, encrypted_bytes).map_err(at_path(path))?)
+            {
                 None => (None, 0),
                 Some(None) => (None, MAGIC_BYTES),
                 Some(Some(header)) => {
@@ -306,12 +307,23 @@ impl RecordReader {
         Ok(Some(ScannedRecord { id, location, stored }))
     }
 
-    /// Returns whether the reader has stopped because the file ends, possibly within a record.
+    /// Returns whether the reader has stopped because the data ends, possibly within a record. Zeros
+    /// may follow it, because ext4 can extend a file before it writes the content.
     pub(super) fn is_at_end(&self) -> io::Result<bool> {
         let header = self.buffer.get(self.unread.clone()).and_then(<[u8]>::first_chunk);
         let length = header.map_or(0, |header| HistoryRecordHeader::decode(*header).length);
-        let end = self.offset + HEADER_BYTES as u64 + u64::from(length);
-        Ok(length <= MAX_ROW_BYTES && end > self.file.file.metadata()?.len())
+        if length > MAX_ROW_BYTES {
+            return Ok(false);
+        }
+        // Start at the record's last byte: if that was written, the record is damaged, not cut off.
+        let mut offset = self.offset + HEADER_BYTES as u64 + u64::from(length) - 1;
+        loop {
+            let bytes = read_range(&self.file.file, offset, READ_BYTES)?;
+            if bytes.is_empty() || bytes.iter().any(|byte| *byte != 0) {
+                return Ok(bytes.is_empty());
+            }
+            offset += bytes.len() as u64;
+        }
     }
 
     /// Returns whether the file has no magic number or has data after the last record read.

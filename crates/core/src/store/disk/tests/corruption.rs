@@ -73,7 +73,7 @@ fn store_survives_sigkill() {
             LoadResult::Empty => assert_eq!(last, 0),
             // On a slow machine, every child can be killed before it finishes opening the store.
             LoadResult::Unusable { reason, .. } if reason.contains("did not complete") => {
-                DiskStore::quarantine(&dir).unwrap();
+                directory::quarantine(&dir).unwrap();
                 last = 0;
             }
             LoadResult::Unusable { reason, .. } => panic!("{reason}"),
@@ -192,7 +192,7 @@ fn run_corruption_rounds(rounds: std::ops::Range<u64>) {
     }
     println!("{good} of {rounds:?} loaded");
     // Recover as a node does when it finds a corrupt directory.
-    DiskStore::quarantine(&image).unwrap();
+    directory::quarantine(&image).unwrap();
     assert!(matches!(DiskStore::load(&image, &options()), LoadResult::Empty));
 }
 

@@ -128,16 +128,52 @@ async fn missing_tail_is_unclean_shutdown_but_damage_is_not() {
     let intact = fs::read(dir.join("history")).unwrap();
     let is_unclean = |bytes: &[u8]| {
         fs::write(dir.join("history"), bytes).unwrap();
-        let LoadResult::Unusable { is_unclean_shutdown, .. } = DiskStore::load(&dir, &options())
-        else {
+        let LoadResult::Unusable { fault, .. } = DiskStore::load(&dir, &options()) else {
             panic!("the store must be rebuilt")
         };
-        is_unclean_shutdown
+        fault == StoreFault::UncleanShutdown
     };
     for at in [0, intact.len() / 2, intact.len() - 1] {
         assert!(is_unclean(&intact[..at]), "cut at {at}");
         let mut damaged = intact.clone();
-        damaged[at] ^= 1;
+        damaged[at] ^= 0x80;
         assert!(!is_unclean(&damaged), "damaged at {at}");
     }
+    // The first record starts at byte 8, and has a header of 24 bytes.
+    for at in [0, 8, 14, 20, 4096, intact.len() / 2] {
+        let mut zeroed = intact.clone();
+        zeroed[at..at + 512].fill(0);
+        assert!(!is_unclean(&zeroed), "zeros at {at}, before valid records");
+        zeroed[at..].fill(0);
+        assert!(is_unclean(&zeroed), "zeros from {at}");
+        zeroed.resize(1 << 20, 0);
+        assert!(is_unclean(&zeroed), "zeros from {at} in a longer file");
+    }
+    fs::write(dir.join("history.00000001"), &intact[..8]).unwrap();
+    assert!(!is_unclean(&intact[..intact.len() / 2]), "an older file was synced");
+}
+
+#[tokio::test]
+async fn lost_tombstone_is_unclean_shutdown() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("sled");
+    let disk = DiskStore::open(&dir, &options(), &State::default()).unwrap();
+    let mut source = BatchSource::default();
+    disk.submit(source.step(Command::RaiseLevel { level: 3 })).await;
+    // The other key's entry is the oldest and stays, so the trim needs tombstones.
+    disk.submit(source.step(publish(2, noise(9, 64)))).await;
+    for number in 0..4 {
+        disk.submit(source.step(publish(1, noise(number, 64)))).await;
+    }
+    disk.sync().await.unwrap();
+    let before_trim = fs::read(dir.join("history")).unwrap();
+    let trim = TrimHistory { before: LogTime(0), versions: 2, limit: 5 };
+    disk.submit(source.step(Command::TrimHistory(trim))).await;
+    disk.close().await;
+    fs::write(dir.join("history"), before_trim).unwrap();
+    let loaded = DiskStore::load(&dir, &options());
+    assert!(
+        matches!(loaded, LoadResult::Unusable { fault: StoreFault::UncleanShutdown, .. }),
+        "{loaded:?}"
+    );
 }

@@ -269,9 +269,10 @@ fn load_rejects_damaged_or_missing_row_file() {
         let image = temp_dir.path().join(format!("image{number}"));
         copy(&dir, &image);
         damage(&row_files(&image)[0]);
+        let name = format!("image{number}/rows.0");
         let loaded = DiskStore::load(&image, &options());
         assert!(
-            matches!(&loaded, LoadResult::Unusable { reason, .. } if reason.contains("row")),
+            matches!(&loaded, LoadResult::Unusable { reason, .. } if reason.contains(&name)),
             "{number}: {loaded:?}"
         );
     }

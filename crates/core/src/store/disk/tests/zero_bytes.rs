@@ -60,7 +60,7 @@ async fn store_with_unescaped_key_is_rebuilt_once() {
         "{loaded:?}"
     );
 
-    DiskStore::quarantine(&dir).unwrap();
+    directory::quarantine(&dir).unwrap();
     for command in colliding_writes() {
         source.step(command);
     }

@@ -36,7 +36,7 @@ pub(super) fn add(
     }
     let mut raised_by = BTreeMap::<&RaisedAlarm, Vec<String>>::new();
     for response in responses {
-        for alarm in response.alarms.iter().filter(|it| !is_covered(it.code, report)) {
+        for alarm in response.iter().filter(|it| !is_covered(it.code, report)) {
             raised_by.entry(alarm).or_default().push(response.address.clone());
         }
     }

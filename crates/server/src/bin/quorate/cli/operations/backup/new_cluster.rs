@@ -102,9 +102,11 @@ fn survivor_summary(verb: &str, survivor: &Survivor, data_dir: &Path) -> BackupO
     for finding in damage {
         output::print_error(&format!("warning: writes may be missing: {finding}"));
     }
-    let (cluster, time) = (format!("{:016x}", survivor.cluster_id), state.header().time.0);
+    let cluster = survivor.cluster_id.map(|id| format!("{id:016x}"));
+    let name = cluster.as_deref().unwrap_or("(unknown)");
+    let time = state.header().time.0;
     summary(verb, state, data_dir).with(
-        &format!("from cluster {cluster}, last write {}\n", iso8601(time)),
+        &format!("from cluster {name}, last write {}\n", iso8601(time)),
         json!({"oldClusterId": cluster, "lastEntryAt": time, "damage": damage}),
     )
 }

@@ -18,6 +18,7 @@ mod membership;
 mod network_latency;
 mod node_identity;
 mod outages;
+mod outdated_copy;
 mod peer_certificates;
 mod peer_errors;
 mod read_consistency;

@@ -17,6 +17,7 @@ readonly RANDOM_SEEDS=invariants_hold_for_default_seeds
 # Prints the test that must detect a mutant.
 test_for() {
   case $1 in
+    applied-entries-ignored | first-handshakes-skipped) echo acknowledged_writes_survive_outdated_copy_of_leader ;;
     clients-stay) echo clients_leave_node_that_receives_no_updates ;;
     damaged-node-votes) echo acknowledged_writes_survive_log_damage_and_faults_during_repair ;;
     minority-removes-instances) echo instances_stay_listed_while_no_node_has_quorum ;;

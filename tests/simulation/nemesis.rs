@@ -6,6 +6,7 @@ mod log_damage;
 mod long_faults;
 pub(crate) mod members;
 pub(crate) mod outages;
+mod outdated_copy;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -142,6 +143,7 @@ async fn inject(world: Arc<World>, fault: Fault, mut random: Random) {
         }
         Fault::BitFlip => log_damage::bit_flip(&world, index, random).await,
         Fault::LostEntries => log_damage::lose_entries(&world, index, random).await,
+        Fault::OutdatedLeader => outdated_copy::revert_leader(&world, random).await,
         Fault::BrokenLink => long_faults::broken_link(&world, random).await,
         Fault::StaleNode => long_faults::stale_node(&world, index, random).await,
         Fault::NoQuorum => long_faults::no_quorum(&world, index).await,

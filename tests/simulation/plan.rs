@@ -64,6 +64,8 @@ pub(crate) enum Fault {
     PartialPartition,
     /// A node loses acknowledged entries, and restarts with only the nodes that lack them.
     LostEntries,
+    /// The leader restarts from an older copy of its disk, together with the nodes that lag as much.
+    OutdatedLeader,
     /// The link between two followers is broken for minutes.
     BrokenLink,
     /// One node receives no updates for minutes.
@@ -101,7 +103,7 @@ pub(crate) const FIRST_CHURN_SEED: u64 = 1 << 32;
 pub(crate) const FIRST_ROLLOUT_SEED: u64 = 7 << 33;
 /// Seed ranges that are reserved for specific faults. Each entry is the first seed of a range and
 /// the only faults that its runs inject.
-const DEDICATED_SEEDS: [(u64, &[Fault]); 11] = [
+const DEDICATED_SEEDS: [(u64, &[Fault]); 12] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
     (3 << 33, &[Fault::Overruled]),
@@ -115,6 +117,7 @@ const DEDICATED_SEEDS: [(u64, &[Fault]); 11] = [
     (53_000_000_000, &[Fault::BrokenLink]),
     (54_000_000_000, &[Fault::StaleNode]),
     (55_000_000_000, &[Fault::NoQuorum]),
+    (56_000_000_000, &[Fault::OutdatedLeader]),
     (
         FIRST_ROLLOUT_SEED,
         &[

@@ -48,6 +48,12 @@ fn acknowledged_writes_survive_log_damage_and_faults_during_repair() {
 
 #[test]
 #[ignore = "seeds: runs three seeds"]
+fn acknowledged_writes_survive_outdated_copy_of_leader() {
+    check(dedicated_seeds(Fault::OutdatedLeader), false);
+}
+
+#[test]
+#[ignore = "seeds: runs three seeds"]
 fn instances_stay_listed_while_one_link_is_broken() {
     check(dedicated_seeds(Fault::BrokenLink), false);
 }
@@ -67,8 +73,10 @@ fn instances_stay_listed_while_no_node_has_quorum() {
 #[test]
 #[ignore = "simulation: runs additional seeds with log damage and long faults"]
 fn damage_and_long_faults_are_survived_for_extended_seeds() {
-    use Fault::{BrokenLink, LostEntries, NoQuorum, StaleNode};
-    for (fault, count) in [(LostEntries, 40), (BrokenLink, 4), (StaleNode, 6), (NoQuorum, 4)] {
+    use Fault::{BrokenLink, LostEntries, NoQuorum, OutdatedLeader, StaleNode};
+    for (fault, count) in
+        [(LostEntries, 40), (OutdatedLeader, 9), (BrokenLink, 4), (StaleNode, 6), (NoQuorum, 4)]
+    {
         let first = dedicated_seeds(fault).end;
         check(first..first + count, false);
     }

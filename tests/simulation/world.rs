@@ -4,7 +4,7 @@ mod settings;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -331,6 +331,10 @@ impl World {
         self.crash(index, CrashMode::PowerLoss).await;
         std::fs::remove_dir_all(&self.slots[index].data_dir).expect("remove a data directory");
         trace!(self, "n{index} lost its disk");
+    }
+
+    pub(crate) fn data_dir(&self, index: usize) -> &Path {
+        &self.slots[index].data_dir
     }
 
     /// Restarts a node after a crash, retrying while a disk fault prevents it.

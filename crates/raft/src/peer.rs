@@ -49,6 +49,7 @@ use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
+use crate::integrity::fence::Fence;
 use crate::log::{ExhaustedResource, LogHandle, SpaceLevel};
 use crate::membership::disk_space::PeerDiskSpace;
 use crate::membership::incarnations::Incarnations;
@@ -111,6 +112,7 @@ pub(crate) struct Network {
     pub(crate) peer_space: Arc<PeerDiskSpace>,
     pub(crate) snapshot_transfers: Arc<SnapshotTransfers>,
     log: LogHandle,
+    fence: Arc<Fence>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -130,6 +132,7 @@ impl Network {
         credentials: &Credentials,
         cluster: &Arc<std::sync::OnceLock<u64>>,
         log: &LogHandle,
+        fence: &Arc<Fence>,
     ) -> Self {
         Self {
             credentials: credentials.clone(),
@@ -140,6 +143,7 @@ impl Network {
             peer_space: Arc::default(),
             snapshot_transfers: Arc::default(),
             log: log.clone(),
+            fence: Arc::clone(fence),
         }
     }
 
@@ -322,6 +326,10 @@ impl PeerConnection {
         limit: Duration,
         is_pre_vote: bool,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        // Raft's election timer is disabled only periodically, and may have fired since a handshake.
+        if !self.network.fence.has_applied_entries(rpc.last_log_id) {
+            return Err(Unreachable::from_string("a peer has applied a newer entry").into());
+        }
         let mut request = tonic::Request::new(vote_request_to_wire(&rpc, is_pre_vote));
         request.set_timeout(limit);
         let reply = timeout(limit, self.control_client()?.vote(request))

@@ -9,14 +9,14 @@ use super::current_leader::Leadership;
 use super::handshake::state::{Handshakes, LocalNode};
 use super::handshake_results::PeerStatuses;
 use crate::integrity::advice::RECOVERY_ADVICE;
-use crate::integrity::fence::Fence;
+use crate::integrity::fence::{AppliedByPeer, Fence};
 use crate::log::LogHandle;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms, join_names};
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::peer::latency_monitor::latency_alarm;
 use crate::peer::pool::{ClusterMember, PeerPool};
-use crate::types::NodeId;
+use crate::types::{NodeId, describe_position};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a leader before an alarm is raised. It is longer than a normal election, and than
@@ -37,12 +37,14 @@ const SECRET_ALARM_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the alarm for a missing leader. `voters` is the total number of voters, and
 /// `unreachable` has the addresses of the unreachable ones. `reused` is the subset of those
-/// addresses at which a node with a different ID responds.
+/// addresses at which a node with a different ID responds. `missing` is an entry that this node
+/// lacks.
 fn no_leader_alarm(
     unreachable: &[String],
     reused: &[String],
     voters: usize,
     fsync: Duration,
+    missing: Option<AppliedByPeer>,
 ) -> Alarm {
     if voters - unreachable.len() <= voters / 2 {
         let condition = format!(
@@ -68,10 +70,23 @@ fn no_leader_alarm(
          fail until it has one. Its last fsync took {} ms",
         fsync.as_millis()
     );
+    let remedy = "wait if the disks are slow, because an election takes nine fsyncs in a row. \
+                  Otherwise, check the other nodes for unresponsive or full disks and damaged logs";
+    let Some(AppliedByPeer { entry, address }) = missing else {
+        return Alarm::new(condition, remedy);
+    };
+    let entry = describe_position(Some(entry));
     Alarm::new(
-        condition,
-        "wait if the disks are slow, because an election takes nine fsyncs in a row. Otherwise, check \
-         the other nodes for unresponsive or full disks and damaged logs",
+        format!(
+            "{condition}. {address} has applied {entry}, which this node lacks and requires of any \
+             leader"
+        ),
+        format!(
+            "{remedy}. If all running voters lack that entry, one has an outdated data directory: \
+             start a voter that has the entry, or stop all nodes and run `quorate cluster recover \
+             --data-dir DIR` on {address}. To give up the newer writes instead, stop {address} and \
+             restart the voters"
+        ),
     )
 }
 
@@ -146,7 +161,9 @@ impl MemberMonitor {
                 addresses.push(address);
             }
             let voters = members.iter().filter(|it| it.is_voter).count();
-            let mut alarm = no_leader_alarm(&addresses, &reused, voters, self.log.last_fsync());
+            let fsync = self.log.last_fsync();
+            let missing = self.fence.missing_entry();
+            let mut alarm = no_leader_alarm(&addresses, &reused, voters, fsync, missing);
             alarm.condition += &self.peer_statuses.describe_errors(&addresses);
             alarm
         });
@@ -252,7 +269,7 @@ mod tests {
     #[test]
     fn quorum_alarm_names_unreachable_voters() {
         let unreachable = ["b:1".to_owned(), "c:1".to_owned()];
-        let text = no_leader_alarm(&unreachable, &[], 3, Duration::ZERO).to_string();
+        let text = no_leader_alarm(&unreachable, &[], 3, Duration::ZERO, None).to_string();
         assert!(text.contains("quorum lost: 2 of 3 voters are unreachable (b:1, c:1)"), "{text}");
         for (unreachable, voters, has_majority) in [
             (&unreachable[..1], 3, true),
@@ -260,7 +277,8 @@ mod tests {
             (&unreachable, 4, false),
             (&unreachable, 5, true),
         ] {
-            let condition = no_leader_alarm(unreachable, &[], voters, Duration::ZERO).condition;
+            let condition =
+                no_leader_alarm(unreachable, &[], voters, Duration::ZERO, None).condition;
             assert_eq!(condition.starts_with("no leader, although"), has_majority, "{condition}");
         }
     }

@@ -3,7 +3,8 @@
 //!
 //! A node accepts entries, snapshots and votes from a peer process only after it has called that
 //! peer's hello RPC. This gives the peer a chance to reject the node first, for example because the
-//! node runs on a copied or outdated data directory.
+//! node runs on a copied or outdated data directory. It also tells the node which entry the peer has
+//! applied, which the [`Fence`] then requires of every candidate.
 
 pub(crate) mod state;
 
@@ -14,12 +15,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use self::state::{Handshakes, LocalNode, peer_hello_from_wire};
+use self::state::{Handshakes, LocalNode, applied_from_wire, peer_hello_from_wire};
 use super::conflict::state::ConflictState;
 use super::current_leader::Leadership;
 use super::handshake_results::{PeerInfo, PeerStatuses};
 use super::incarnations::{Admission, HandshakeRejection, PeerHello};
-use crate::integrity::fence::Fence;
+use crate::integrity::fence::{AppliedByPeer, Fence};
 use crate::node::alarms::Alarm;
 use crate::node::base_parts::NodeContext;
 use crate::node::clock::ClockReading;
@@ -30,7 +31,7 @@ use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_to_wire};
 use crate::peer::generated::{self, ClockSource};
 use crate::peer::pool::PeerPool;
-use crate::types::{LogId, NodeId};
+use crate::types::{LogId, NodeId, log_id};
 
 /// Timeout of the hello RPC that checks whether a restarted peer's previous process is still
 /// running.
@@ -93,7 +94,8 @@ impl Handshaker {
     ) -> Result<generated::HelloReply, tonic::Status> {
         let cluster = self.peers.cluster.get().copied();
         let sent = Instant::now();
-        let reply = self.local.hello(cluster, address).await;
+        let applied = self.applied().filter(|_| self.fence.divergence().is_none());
+        let reply = self.local.hello(cluster, applied, address).await;
         self.peer_statuses.record_hello(address, &reply);
         let reply = reply?;
         let members = self.peers.stored_membership();
@@ -104,6 +106,20 @@ impl Handshaker {
             self.observe_clocks(&reply, clocks, sent);
         }
         Ok(reply)
+    }
+
+    /// Returns the last entry that this node has applied.
+    fn applied(&self) -> Option<LogId> {
+        let applied = self.replica.store.with_state(|state| state.header().applied);
+        applied.map(|(term, index)| log_id(term, index))
+    }
+
+    /// Records the last entry that an admitted peer has applied.
+    fn observe_applied(&self, peer: &PeerHello, entry: Option<LogId>) {
+        if let Some(entry) = entry {
+            let address = peer.member.peer.clone();
+            self.fence.record_applied(peer.id, AppliedByPeer { entry, address });
+        }
     }
 
     fn observe_clocks(
@@ -161,7 +177,8 @@ impl Handshaker {
         let generated::HelloRequest { node_id, member, run, feature_level, release, .. } = request;
         let rejection = if cluster_id.is_some() && request.cluster_id == cluster_id {
             let hello = peer_hello_from_wire(node_id, member, run, release, feature_level);
-            self.admit(&hello).await.err()
+            let applied = request.applied.map(log_id_from_wire);
+            self.admit(&hello).await.map(|()| self.observe_applied(&hello, applied)).err()
         } else {
             None
         };
@@ -184,6 +201,8 @@ impl Handshaker {
             clocks: Some(self.clocks()),
             key_report: self.local.keyring.report().encode(),
             data_limits: self.local.quota.report(),
+            applied: self.applied().as_ref().map(log_id_to_wire),
+            is_diverged: self.fence.divergence().is_some(),
         }
     }
 
@@ -263,6 +282,7 @@ impl Handshaker {
         if reply.cluster_id != Some(cluster) {
             return HelloOutcome::Absent;
         }
+        let applied = applied_from_wire(&reply);
         let generated::HelloReply {
             node_id, member, run, feature_level, release, term_starts, ..
         } = reply;
@@ -273,6 +293,11 @@ impl Handshaker {
                 hello.member
             );
             return HelloOutcome::Rejected(node_id, Alarm::new(condition, reason.to_string()));
+        }
+        if reply.is_diverged {
+            self.fence.forget_applied(node_id);
+        } else {
+            self.observe_applied(&hello, applied);
         }
         self.fence.check_committed(term_starts.into_iter().map(log_id_from_wire));
         self.local.quota.observe(node_id, &reply.data_limits);

@@ -69,10 +69,17 @@ impl MemberProber {
                 conflicts.check().await;
             }
         };
-        tokio::join!(biased; self.probe_members(&check_due), check_conflicts);
+        // A peer that does not respond delays the first election by at most one election timeout.
+        let limit_first_round = async {
+            self.tasks.sleep(self.peers.timing().election_min).await;
+            self.handshakes.end_first_round();
+        };
+        tokio::join!(biased; self.probe_members(&check_due), check_conflicts, limit_first_round);
     }
 
     async fn probe_members(&self, check_due: &Notify) {
+        // Wait until Raft has loaded the membership, so that the first round includes every member.
+        self.tasks.run_until_stopped(self.peers.is_initialized()).await;
         let mut in_flight = FuturesUnordered::new();
         let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
         let mut last_round = Instant::now();
@@ -90,6 +97,7 @@ impl MemberProber {
                     results.insert(address, result);
                     self.publish_probes(&results);
                     if pending.is_empty() {
+                        self.handshakes.end_first_round();
                         check_due.notify_one();
                     }
                 }
@@ -107,6 +115,9 @@ impl MemberProber {
                     // after this round's last response.
                     if addresses.is_empty() || !pending.is_empty() {
                         check_due.notify_one();
+                    }
+                    if addresses.is_empty() {
+                        self.handshakes.end_first_round();
                     }
                     let idle = addresses.into_iter().filter(|it| pending.insert(it.clone()));
                     in_flight.extend(idle.map(|address| self.handshaker.probe(address)));

@@ -118,7 +118,8 @@ impl EligibilityMonitor {
             let alarm = (!is_eligible).then(|| self.disk_alarm(is_stalled));
             self.alarms.set(AlarmKind::Disk, alarm, Duration::ZERO);
             let is_due = is_eligible || self.leadership.contact().elapsed() > election_delay;
-            self.raft.runtime_config().elect(is_due && !is_stalled && self.fence.may_lead());
+            let may_campaign = self.fence.may_campaign() && self.handshakes.has_first_round_ended();
+            self.raft.runtime_config().elect(is_due && !is_stalled && may_campaign);
             if is_eligible || !self.leadership.is_leader() {
                 ineligible_since = None;
                 continue;

@@ -58,7 +58,11 @@ pub use super::start_error::StartError;
 /// it.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-fn raft_config(timing: Timing, fence: &Fence) -> Result<openraft::Config, StartError> {
+fn raft_config(
+    timing: Timing,
+    last: Option<LogId>,
+    fence: &Fence,
+) -> Result<openraft::Config, StartError> {
     let millis =
         |time: Duration| u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
     openraft::Config {
@@ -67,7 +71,8 @@ fn raft_config(timing: Timing, fence: &Fence) -> Result<openraft::Config, StartE
         election_timeout_min: millis(timing.election_min),
         election_timeout_max: millis(timing.election_max),
         enable_pre_vote: Some(true),
-        enable_elect: fence.may_lead(),
+        // A node with a log may be an outdated copy, and campaigns only after its first handshakes.
+        enable_elect: last.is_none() && fence.may_lead(),
         // The handshake admits a follower with a shorter log only if it knows of the damage.
         allow_log_reversion: Some(true),
         install_snapshot_timeout: 60_000,
@@ -273,8 +278,8 @@ async fn assemble(
         tracing::warn!(%reason, "cannot replace the on-disk store");
     }
     credentials.security.iter().for_each(|security| security.set_store(&applied.store));
-    let network = Network::new(&credentials, &cluster, &handle);
-    let raft_config = Arc::new(raft_config(credentials.timing, &fence)?);
+    let network = Network::new(&credentials, &cluster, &handle, &fence);
+    let raft_config = Arc::new(raft_config(credentials.timing, last, &fence)?);
     let raft = Raft::new(id, raft_config, network.clone(), log, StateMachine(Arc::clone(&applied)))
         .await
         .map_err(|error| StartError::Raft(error.into()))?;

@@ -30,6 +30,7 @@ use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::change::MembershipChanger;
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::Handshaker;
+use crate::membership::handshake::state::Handshakes;
 use crate::membership::join::JoinHandler;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
@@ -77,6 +78,7 @@ pub(crate) struct PeerService {
     log: LogHandle,
     peers: Arc<PeerPool>,
     replica: Arc<Replica>,
+    handshakes: Arc<Handshakes>,
     leadership: Arc<Leadership>,
     tasks: Arc<NodeTasks>,
 }
@@ -91,6 +93,7 @@ impl PeerService {
             log: context.log.clone(),
             peers: Arc::clone(&context.peers),
             replica: Arc::clone(&context.replica),
+            handshakes: Arc::clone(&context.handshakes),
             leadership: Arc::clone(&context.leadership),
             tasks: Arc::clone(&context.tasks),
         }
@@ -158,6 +161,10 @@ impl generated::peer_server::Peer for PeerService {
         let request = request.into_inner();
         let generated::VoteRequest { is_pre_vote, leadership_transfer, .. } = request;
         let mut rpc = vote_request_from_wire(request)?;
+        if !self.leadership.has_had_contact() {
+            // The candidate may lack entries that a peer is about to report.
+            self.handshakes.first_round_ended().await;
+        }
         let raft = &self.raft;
         if leadership_transfer {
             // The request does not name the leader whose lease it overrides, so assume this node's.

@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified, watch};
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use crate::encryption::keyring::Keyring;
 use crate::membership::incarnations::{Incarnation, PeerHello};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
 use crate::peer::{Credentials, client, generated, wrong_port};
-use crate::types::{LogId, Member, NodeId};
+use crate::types::{LogId, Member, NodeId, log_id};
 use crate::write::quota::DataQuota;
 
 /// Maximum number of addresses of calling peers that are queued for a handshake.
@@ -57,10 +58,12 @@ impl LocalNode {
         format!("{} {subcommand}", self.command)
     }
 
-    /// Calls the hello RPC at a peer address, presenting this node's identity.
+    /// Calls the hello RPC at a peer address, presenting this node's identity and its last applied
+    /// entry.
     pub(crate) async fn hello(
         &self,
         cluster_id: Option<u64>,
+        applied: Option<LogId>,
         address: &str,
     ) -> Result<generated::HelloReply, tonic::Status> {
         let request = generated::HelloRequest {
@@ -72,6 +75,7 @@ impl LocalNode {
             run: Some(self.incarnation_to_wire()),
             feature_level: FEATURE_LEVEL,
             release: RELEASE.to_owned(),
+            applied: applied.as_ref().map(log_id_to_wire),
         };
         let mut client = client(address, &self.credentials, None, None)
             .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
@@ -141,6 +145,20 @@ pub(crate) fn peer_hello_from_wire(
     PeerHello { id, incarnation, last, lost_entries, member, release, feature_level }
 }
 
+/// Returns the last entry that the responding node has applied, or a lower bound of it.
+pub(super) fn applied_from_wire(reply: &generated::HelloReply) -> Option<LogId> {
+    if let Some(applied) = reply.applied {
+        return Some(log_id_from_wire(applied));
+    }
+    // Releases up to 0.7.0 report only the revision. Take the last term in which the process has
+    // applied an entry. If it has applied none, its state may still cover the log that it started with.
+    let index = reply.clocks?.applied?.checked_sub(1)?;
+    match reply.term_starts.last() {
+        Some(start) => Some(log_id(start.term, index)),
+        None => reply.run?.last.filter(|last| last.index <= index).map(log_id_from_wire),
+    }
+}
+
 /// The state of this process's handshakes.
 #[derive(Debug)]
 pub(crate) struct Handshakes {
@@ -156,6 +174,8 @@ pub(crate) struct Handshakes {
     hello_needed: Arc<Notify>,
     /// The reason why the cluster rejected this process, if it has.
     rejection: watch::Sender<Option<String>>,
+    /// Canceled when every peer has responded to the first handshake, failed or taken too long.
+    first_round: CancellationToken,
 }
 
 impl Handshakes {
@@ -168,7 +188,23 @@ impl Handshakes {
             was_called: AtomicBool::new(false),
             hello_needed,
             rejection: watch::Sender::new(None),
+            first_round: CancellationToken::new(),
         }
+    }
+
+    /// Returns whether this process has had the chance to learn what its peers have applied.
+    pub(crate) fn has_first_round_ended(&self) -> bool {
+        self.first_round.is_cancelled()
+    }
+
+    /// Resolves when the first round of handshakes has ended, at most `raft_election_min` after the
+    /// start.
+    pub(crate) fn first_round_ended(&self) -> WaitForCancellationFuture<'_> {
+        self.first_round.cancelled()
+    }
+
+    pub(in crate::membership) fn end_first_round(&self) {
+        self.first_round.cancel();
     }
 
     /// Returns whether this node has completed a handshake with this process of peer `id`, which
@@ -245,5 +281,32 @@ impl Handshakes {
             rejection.get_or_insert(reason);
             is_first
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the response of 0.7.0 at a revision, if its log ended with entry 10 of term 3 at its
+    /// start.
+    fn earlier_reply(revision: u64, term_starts: &[LogId]) -> generated::HelloReply {
+        let last = Some(log_id_to_wire(&log_id(3, 10)));
+        generated::HelloReply {
+            run: Some(generated::Run { last, ..Default::default() }),
+            clocks: Some(generated::Clocks { applied: Some(revision), ..Default::default() }),
+            term_starts: term_starts.iter().map(log_id_to_wire).collect(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn applied_entry_of_earlier_release_is_derived_but_never_overstated() {
+        let running = earlier_reply(21, &[log_id(3, 9), log_id(5, 11)]);
+        assert_eq!(applied_from_wire(&running), Some(log_id(5, 20)));
+        assert_eq!(applied_from_wire(&earlier_reply(11, &[])), Some(log_id(3, 10)));
+        assert_eq!(applied_from_wire(&earlier_reply(10, &[])), None, "entry 10 is not committed");
+        assert_eq!(applied_from_wire(&earlier_reply(0, &[])), None);
+        assert_eq!(applied_from_wire(&generated::HelloReply::default()), None);
     }
 }

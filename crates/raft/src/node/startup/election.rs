@@ -8,6 +8,7 @@ use openraft::rt::WatchReceiver as _;
 use crate::integrity::fence::Fence;
 use crate::log::{LogHandle, SpaceLevel};
 use crate::membership::current_leader::Leadership;
+use crate::membership::handshake::state::Handshakes;
 use crate::membership::handshake_results::PeerStatuses;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Raft;
@@ -24,6 +25,7 @@ pub(crate) struct EarlyElection {
     log: LogHandle,
     peers: Arc<PeerPool>,
     statuses: Arc<PeerStatuses>,
+    handshakes: Arc<Handshakes>,
     leadership: Arc<Leadership>,
     tasks: Arc<NodeTasks>,
 }
@@ -36,22 +38,28 @@ impl EarlyElection {
             log: context.log.clone(),
             peers: Arc::clone(&context.peers),
             statuses: Arc::clone(&context.peer_statuses),
+            handshakes: Arc::clone(&context.handshakes),
             leadership: Arc::clone(&context.leadership),
             tasks: Arc::clone(&context.tasks),
         }
     }
 
-    /// Starts an election immediately if this node is the only voter. Otherwise, starts one if a
-    /// majority is running and has no leader, as after a restart of all nodes.
+    /// Starts an election if this node is the only voter, or if a majority is running and has no
+    /// leader, as after a restart of all nodes. Unless this node is the only member, it first awaits
+    /// the handshakes, which show whether its log is outdated.
     pub(crate) async fn run(self) {
+        // This call returns only after Raft has loaded the membership.
+        if !self.peers.is_initialized().await {
+            return;
+        }
         let voters = self.peers.members().into_iter().filter(|it| it.is_voter);
         let mut voters: Vec<_> = voters.map(|it| it.id).collect();
         voters.sort_unstable();
         let Ok(position) = voters.binary_search(&self.peers.id) else { return };
-        if !self.fence.may_lead() {
-            return;
-        }
         if voters.len() == 1 {
+            if !self.peers.others().is_empty() {
+                self.handshakes.first_round_ended().await;
+            }
             return self.elect(false).await;
         }
         let term = || self.raft.metrics().borrow_watched().current_term;
@@ -59,6 +67,7 @@ impl EarlyElection {
         if !self.await_majority(voters.len()).await {
             return;
         }
+        self.handshakes.first_round_ended().await;
         // The voters take turns, so that they do not split the vote. Each has a second turn, because
         // a peer rejects the request until it has completed its own handshake.
         for turns in [position, voters.len()] {
@@ -76,6 +85,9 @@ impl EarlyElection {
     }
 
     async fn elect(&self, with_pre_vote: bool) {
+        if self.tasks.is_stopping() || !self.fence.may_campaign() {
+            return;
+        }
         if self.raft.trigger().elect(with_pre_vote).await.is_err() {
             tracing::warn!("Raft stopped before it could start an election");
         }

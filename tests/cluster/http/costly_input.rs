@@ -293,11 +293,13 @@ async fn largest_realistic_documents_are_accepted() {
 }
 
 /// The allocator keeps freed pages for a second, and a faster CPU finishes more jobs in that time.
-/// On a fast machine, the peak therefore comes close to [`MAX_GROWTH`], and can exceed it.
+/// Keeping them for ten seconds has the effect of a release build or a fast machine. The peak then
+/// stays within [`MAX_GROWTH`] only if each job reuses the pages of the previous ones.
 #[tokio::test]
 #[ignore = "memory: fills the large slot eight times for each format"]
 async fn documents_just_within_limits_fit_in_memory() {
-    fill_large_slot(&CappedNode::start().await).await;
+    let options = Options::default().env("_RJEM_MALLOC_CONF", "dirty_decay_ms:10000");
+    fill_large_slot(&CappedNode::start_with(options, MAX_GROWTH).await).await;
 }
 
 /// When the allocator returns freed pages at once, the peak is the memory that was in use.

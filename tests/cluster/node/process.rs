@@ -253,7 +253,12 @@ fn allocator_is_configured_to_release_unused_memory() {
         command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true").output().unwrap();
     let output = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.contains("Invalid conf"), "{output}");
-    for want in ["opt.dirty_decay_ms: 1000", "opt.muzzy_decay_ms: 0", "calloc_madvise_threshold"] {
+    for want in [
+        "opt.dirty_decay_ms: 1000",
+        "opt.muzzy_decay_ms: 0",
+        "calloc_madvise_threshold",
+        "opt.lg_extent_max_active_fit: 16",
+    ] {
         assert!(output.contains(want), "{want}: {output}");
     }
 }

@@ -15,7 +15,7 @@ mod mcp_storage;
 mod mcp_versions;
 mod nacos_documents;
 mod permissions;
-mod registry_api;
+pub(crate) mod registry_api;
 mod samples;
 mod standard_files;
 mod transfer;

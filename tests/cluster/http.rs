@@ -10,3 +10,4 @@ mod query_api;
 mod request_handling;
 mod server_list;
 mod trusted_proxies;
+mod unread_bodies;

@@ -23,7 +23,7 @@ static SCHEMA: LazyLock<Validator> = LazyLock::new(|| {
     options.build(&serde_json::from_str(schema).unwrap()).unwrap()
 });
 
-pub(super) fn with_registry(options: Options) -> Options {
+pub(crate) fn with_registry(options: Options) -> Options {
     options
         .with("--mcp-registry-listen", "127.0.0.1:0")
         .with("--mcp-registry-namespaces", "public,team_a")
@@ -35,7 +35,7 @@ async fn ports(node: &Node) -> Value {
     serde_json::from_slice(&ports).unwrap()
 }
 
-pub(super) async fn registry_address(node: &Node) -> SocketAddr {
+pub(crate) async fn registry_address(node: &Node) -> SocketAddr {
     let port = ports(node).await["mcpRegistry"].as_u64().unwrap();
     (Ipv4Addr::LOCALHOST, u16::try_from(port).unwrap()).into()
 }

@@ -29,6 +29,7 @@ use self::parse_errors::ErrorBodyStream;
 use super::middleware::entry::{handle, handle_overflow};
 use super::middleware::response_future::SentResponseFuture;
 use super::request::credentials::has_operator_key;
+use super::request::unread_body;
 use super::response::stream::SentBody;
 use crate::api::state::App;
 use crate::auth::LastCaller;
@@ -248,11 +249,13 @@ impl Service<Request<Incoming>> for Handler {
             peer = Ipv4Addr::LOCALHOST.into();
             request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
         }
-        SentResponseFuture(if self.is_overflow {
+        let (request, body) = unread_body::watch(request);
+        let response = if self.is_overflow {
             handle_overflow(&self.app, peer, request)
         } else {
             handle(&self.app, peer, &self.last_caller, request)
-        })
+        };
+        SentResponseFuture { response, body }
     }
 }
 

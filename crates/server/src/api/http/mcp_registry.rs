@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use self::handler::McpRegistryHandler;
+use crate::api::http::request::unread_body;
 use crate::api::state::App;
 use crate::platform::os::set_send_timeout;
 use crate::platform::tls::{AcceptedStream, Protocol};
@@ -94,9 +95,15 @@ async fn serve_requests<S: AsyncRead + AsyncWrite + Unpin>(
     http.max_buf_size(MAX_HEADER_BYTES);
     let service = service_fn(|request: hyper::Request<hyper::body::Incoming>| {
         let handler = handler.clone();
-        // No route has a body, so it is never read.
-        let request = request.map(drop);
-        async move { Ok::<_, Infallible>(handler.handle(peer, request).await) }
+        let (request, body) = unread_body::watch(request);
+        async move {
+            // No route has a body.
+            let response = handler.handle(peer, request.map(drop)).await;
+            Ok::<_, Infallible>(match body {
+                Some(body) => body.settle(response).await,
+                None => response,
+            })
+        }
     });
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
         debug!(%error, "MCP Registry API connection failed");

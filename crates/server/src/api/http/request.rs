@@ -1,6 +1,6 @@
 //! The parts of a request that handlers of all APIs read.
 //!
-//! - [`body`]: buffers the body within its limits.
+//! - [`body`]: buffers the body within its limits. [`unread_body`] handles one that is left unread.
 //! - [`credentials`], [`sender`]: the caller.
 //! - [`client_address`], [`forwarded`], [`read_source`]: the client's address and application.
 
@@ -10,3 +10,4 @@ pub(crate) mod credentials;
 pub(crate) mod forwarded;
 pub(crate) mod read_source;
 pub(crate) mod sender;
+pub(crate) mod unread_body;

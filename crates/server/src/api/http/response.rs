@@ -108,8 +108,13 @@ pub(super) fn body_bytes(mut body: Full<Bytes>) -> Bytes {
 /// connection.
 fn close_like_nacos(response: &mut Response) {
     if matches!(response.status().as_u16(), 400 | 408 | 411 | 413 | 414 | 500 | 501 | 503) {
-        response.headers_mut().insert(CONNECTION, CLOSE.clone());
+        announce_close(response);
     }
+}
+
+/// Adds `Connection: close`, which also makes hyper close the connection after the response.
+pub(crate) fn announce_close(response: &mut Response) {
+    response.headers_mut().insert(CONNECTION, CLOSE.clone());
 }
 
 /// Adds `Pragma`, `Expires` and `Cache-Control`, in Nacos's order.

@@ -3,10 +3,11 @@
 use std::convert::Infallible;
 use std::mem;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use hyper::Uri;
 
+use crate::api::http::request::unread_body::BodyWatch;
 use crate::api::http::response::Response;
 use crate::api::http::response::stream::{SentBody, into_sent};
 use crate::api::state::App;
@@ -91,13 +92,23 @@ impl Future for ResponseFuture {
 }
 
 /// A [`ResponseFuture`] whose response has the body type that hyper sends.
-pub(crate) struct SentResponseFuture(pub(crate) ResponseFuture);
+pub(crate) struct SentResponseFuture {
+    pub(crate) response: ResponseFuture,
+    /// The request's body, if it has one.
+    pub(crate) body: Option<BodyWatch>,
+}
 
 impl Future for SentResponseFuture {
     type Output = Result<hyper::Response<SentBody>, Infallible>;
 
     #[inline]
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context).map_ok(into_sent)
+        loop {
+            let Ok(response) = ready!(Pin::new(&mut self.response).poll(context));
+            match self.body.take().filter(BodyWatch::is_unread) {
+                Some(body) => self.response = ResponseFuture::pending(body.settle(response)),
+                None => return Poll::Ready(Ok(into_sent(response))),
+            }
+        }
     }
 }

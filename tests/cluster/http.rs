@@ -1,5 +1,6 @@
 //! Tests of the HTTP server: request handling, proxies, the console and the query API.
 
+mod body_errors;
 mod console;
 mod costly_input;
 mod error_codes;

@@ -1,6 +1,7 @@
 //! Parsers and formatters. They do not depend on the rest of the server.
 //!
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
+//! - [`json_body`]: the bodies of the native API, and their errors.
 //! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
 //! - [`bounded_json`], [`yaml_cost`]: memory and nesting limits for parsing.
 //! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
@@ -23,6 +24,7 @@ pub mod glob;
 #[cfg(test)]
 pub(crate) mod golden;
 pub mod hex_and_address;
+pub(crate) mod json_body;
 pub mod json_export;
 #[cfg(test)]
 pub(crate) mod json_schema;

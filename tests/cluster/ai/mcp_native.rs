@@ -114,7 +114,7 @@ async fn check_invalid_requests(client: &Client) {
     }
     for (field, value, status, code, text) in [
         ("action", "set_latest", 400, "invalid_request", "needs `version`"),
-        ("action", "promote", 400, "invalid_request", "promote"),
+        ("action", "promote", 400, "invalid_request", "`action` must be one of"),
         ("tools", "tool0", 400, "invalid_request", "unknown field `tools`"),
         ("tool", "tool8", 400, "invalid_request", "has no tool"),
         ("version", "", 404, "not_found", "version"),

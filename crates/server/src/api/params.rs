@@ -7,7 +7,7 @@ pub mod naming;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_core::content::MAX_CONTENT_UNITS;
+use quorate_core::content::{ContentType, MAX_CONTENT_UNITS};
 use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
 use quorate_core::model::gray::GrayRule;
 use quorate_core::model::gray::TAG_PREFIX;
@@ -51,6 +51,22 @@ impl ParamError {
     pub(crate) fn explained(self) -> Self {
         Self::Explained(Box::new(self))
     }
+}
+
+/// The `type` of a native request is not a config type. Nacos's routes use `text` instead.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "unknown config type: `type` must be one of text, properties, xml, json, html, yaml, toml, unset"
+)]
+pub(crate) struct UnknownConfigType;
+
+pub(crate) fn config_type(name: &str) -> Result<ContentType, UnknownConfigType> {
+    ContentType::parse(name).ok_or(UnknownConfigType)
+}
+
+/// Like [`config_type`], but an empty name means that the config keeps its type.
+pub(crate) fn optional_config_type(name: &str) -> Result<Option<ContentType>, UnknownConfigType> {
+    (!name.is_empty()).then(|| config_type(name)).transpose()
 }
 
 /// Rejects a beta release with an entry that no client can have as its address. The Java SDK can be

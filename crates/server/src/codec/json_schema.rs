@@ -98,7 +98,10 @@ pub(crate) fn merge_variants(schema: &mut Schema) {
         merged["required"] = json!([tag]);
     } else {
         merged["minProperties"] = json!(1);
-        merged["maxProperties"] = json!(1);
+        // The server ignores an empty list beside another variant.
+        if fields.values().all(|field| field["type"] != "array") {
+            merged["maxProperties"] = json!(1);
+        }
     }
     if !strings.is_empty() {
         strings.push(merged);

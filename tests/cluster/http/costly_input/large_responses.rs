@@ -19,7 +19,11 @@ async fn errors_do_not_echo_long_input() {
         ("/nacos/v2/ns/instance", format!("{instance}&metadata={control}"), "metadata format"),
         ("/nacos/v2/ns/service", format!("serviceName=a&protectThreshold={control}"), "For input"),
         (CONFIGS, format!("group=G&dataId=a&content={blank}"), "content is blank"),
-        ("/quorate/v1/changes", json!({"changes": delete}).to_string(), "expected a sequence"),
+        (
+            "/quorate/v1/changes",
+            json!({"changes": delete}).to_string(),
+            "`changes` must be an array",
+        ),
         (
             "/quorate/v1/changes",
             json!({"changes": [{"publish": {"group": "G", "dataId": "a", "content": blank}}]})

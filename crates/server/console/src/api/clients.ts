@@ -3,11 +3,11 @@
 import { t } from "../i18n.ts";
 import { requestJson } from "./client.ts";
 import type { Exact } from "./exact.ts";
-import type { QueryOf, Schemas } from "./schema.ts";
+import type { QueryOf, Schemas, Variants } from "./schema.ts";
 
 export type ItemName = Schemas["ItemName"];
 export type Suggestion = Schemas["ItemSuggestion"];
-export type Finding = Schemas["ClientFinding"];
+export type Finding = Variants<"ClientFinding">;
 export type ClientItem = Schemas["ClientItem"];
 export type Client = Schemas["ClientRow"];
 export type Application = NonNullable<ClientList["applications"]>[number];

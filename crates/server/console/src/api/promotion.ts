@@ -2,10 +2,10 @@
 
 import { isNotFound, requestJson } from "./client.ts";
 import { type ConfigKey, keyParams } from "./configs.ts";
-import type { ResponseOf, Schemas } from "./schema.ts";
+import type { ResponseOf, Schemas, Variants } from "./schema.ts";
 
 export type KeyChange = Promotion["changes"][number];
-export type Obstacle = NonNullable<Promotion["obstacle"]>;
+export type Obstacle = Variants<"PromotionObstacle">;
 export type Promotion = ResponseOf<"POST", "/quorate/v1/configs/promotion">;
 
 /** Returns the configs that correspond although their names differ, such as `a-staging.yaml` and `a-prod.yaml`. */

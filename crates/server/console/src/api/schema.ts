@@ -5,6 +5,9 @@ import type { components, paths } from "./openapi.d.ts";
 
 export type Schemas = components["schemas"];
 
+/** The variants of a tagged enum. Its own schema also gives each variant the optional fields of the others. */
+export type Variants<Name extends keyof Schemas> = Schemas[Exclude<Extract<keyof Schemas, `${Name}${string}`>, Name>];
+
 export type Method = "GET" | "POST" | "PUT" | "DELETE";
 
 /** A Nacos-compatible route. The document does not describe these routes, so only the prefix is checked. */

@@ -5,8 +5,6 @@ use std::fmt;
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::excerpt::excerpt;
-
 /// A node or cluster ID, written as 16 hexadecimal digits because JSON numbers cannot safely hold
 /// 64 bits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,12 +22,7 @@ impl<'de> Deserialize<'de> for HexId {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let id = u64::from_str_radix(&text, 16);
-        id.map(Self).map_err(|_| {
-            serde::de::Error::custom(format!(
-                "invalid node ID {text:?}: expected up to 16 hexadecimal digits",
-                text = excerpt(&text)
-            ))
-        })
+        id.map(Self).map_err(|_| serde::de::Error::custom("expected up to 16 hexadecimal digits"))
     }
 }
 
@@ -39,7 +32,7 @@ impl Serialize for HexId {
     }
 }
 
-/// Exactly one change.
+/// Exactly one change. An empty `remove` beside another change is ignored.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "MembershipChange"))]

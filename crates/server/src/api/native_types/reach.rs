@@ -9,7 +9,7 @@ pub const MAX_REACH_CONFIGS: usize = 1000;
 /// Maximum number of revisions in a request. Each can have changed 1,000 configs.
 pub const MAX_REACH_REVISIONS: usize = 10;
 
-/// The change to report on. Give exactly one field.
+/// The change to report on. Give exactly one field. An empty list beside it is ignored.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

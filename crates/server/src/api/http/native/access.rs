@@ -31,9 +31,9 @@ use crate::audit::Actor;
 use crate::auth::permissions::{is_unmatchable_ai, is_unmatchable_lock, is_valid_resource};
 use crate::auth::records::{AuthMode, Issuer, Permission, Role};
 use crate::auth::{AuthState, AuthUnavailable, DenialSummary, RECENT_MS};
-use crate::codec::bounded_json;
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormParams};
+use crate::codec::json_body;
 use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::affected_clients::{self, AffectedClients};
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
@@ -89,7 +89,7 @@ pub(crate) enum AccessOutcome {
 
 /// Applies one access control change.
 pub(crate) async fn change(request: NativeRequest) -> NativeResult<Json<AccessOutcome>> {
-    let result = match bounded_json::parse(request.body(), IMPORT_MEMORY) {
+    let result = match json_body::parse_within(request.body(), IMPORT_MEMORY) {
         Ok(change) => apply(&request.app, &request.actor(), change).await,
         Err(error) => Err(AccessChangeError::Invalid(error.to_string())),
     };

@@ -29,7 +29,7 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::config::ChangesResult;
 use crate::auth::Caller;
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::listeners::{ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::{authorize_comparison, authorize_comparisons};
@@ -132,8 +132,7 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
 fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, ChangeFieldError> {
     let (default, max) = WAIT_MS;
     let Some(text) = fraction else { return Ok(None) };
-    let fraction =
-        ListenerPercent::parse(text).ok_or_else(|| ChangeFieldError::Wait(text.to_owned()))?;
+    let fraction = ListenerPercent::parse(text).ok_or(ChangeFieldError::Wait)?;
     let ms = ms.unwrap_or(default);
     if !(1..=max).contains(&ms) {
         return Err(ChangeFieldError::WaitTimeout { max });
@@ -158,7 +157,7 @@ fn parse_changes(
 ) -> Result<ParsedChanges, InvalidChange> {
     let invalid_request = |text: String| InvalidChange { part: 0, text };
     let request: ChangesRequest =
-        parse_measured(bytes).map_err(|error| invalid_request(error.to_string()))?;
+        json_body::parse(bytes).map_err(|error| invalid_request(error.to_string()))?;
     if request.changes.is_empty() || request.changes.len() > MAX_PARTS {
         return Err(invalid_request(format!(
             "changes must have between 1 and {MAX_PARTS} entries"

@@ -27,19 +27,22 @@ use crate::api::native_types::cluster::{
     ChangeBody, CheckedMember, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange,
     Snapshot,
 };
-use crate::codec::bounded_json::parse_measured;
 use crate::codec::hex_and_address::hex;
+use crate::codec::json_body::{self, Alternatives};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 
 /// Parses the body, or fails with a 400 error page.
 fn parse_body<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<T> {
-    parse_measured(request.body())
+    json_body::parse(request.body())
         .map_err(|error| request.error_page(StatusCode::BAD_REQUEST, &error.to_string()))
 }
 
 /// Adds, removes or replaces members, or transfers leadership.
 pub(crate) async fn change(request: NativeRequest) -> NativeResult<Json<ChangeBody>> {
-    let change: MembersChange = parse_body(&request)?;
+    const CHANGES: Alternatives =
+        Alternatives { lists: &["remove"], others: &["add", "replace", "transfer"] };
+    let change: MembersChange = json_body::parse_alternative(request.body(), &CHANGES)
+        .map_err(|error| request.error_page(StatusCode::BAD_REQUEST, &error.to_string()))?;
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     let changed = request.app.node.change_membership(change.into(), deadline).await;
     let done = changed.map_err(|error| membership_error(&request, &error))?;

@@ -28,7 +28,8 @@ const INTRODUCTION: &str = "\
     for example for its credentials or its size. These reads need a quorum, and fail with 503 \
     without one: GET /quorate/v1/watch, POST /quorate/v1/restore/plan, GET \
     /quorate/v1/configs/rollouts without consistency=local, and GET /quorate/v1/rollouts/{id} for \
-    a rollout that the node does not have. Later releases can add fields to any response.";
+    a rollout that the node does not have. Later releases can add fields, enum values and \
+    variants to any response.";
 
 /// An operation with its row.
 struct DescribedRoute {

@@ -21,7 +21,7 @@ use crate::audit::Actor;
 use crate::auth::{
     AuthState, AuthUnavailable, AuthorizationResponse, LoggedIn, LoginRedirect, OidcLoginError,
 };
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::access::oidc_refresh;
 
 #[derive(Deserialize)]
@@ -137,7 +137,7 @@ fn read<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<OidcReques
             "missing Origin header: OIDC login must be started from the console in a browser",
         )
     })?;
-    let parsed = parse_measured(request.body());
+    let parsed = json_body::parse(request.body());
     let body = parsed.map_err(|error| bad(StatusCode::BAD_REQUEST, &error.to_string()))?;
     let console =
         parts.headers.contains_key(&CONSOLE).then(|| require_console(parts)).transpose()?;

@@ -15,7 +15,7 @@ use crate::api::http::response::{STARTING, error_page, unavailable};
 use crate::api::state::App;
 use crate::audit::{Actor, AuditEvent, Outcome};
 use crate::auth::{AuthUnavailable, Credentials, LoggedIn};
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::access::logout;
 
 #[derive(Deserialize)]
@@ -88,7 +88,7 @@ pub(crate) async fn log_in(request: NativeRequest) -> NativeResult<Json<SessionB
         return Err(invalid("missing Origin header: log in from the console in a browser"));
     }
     let PasswordLogin { username, password } =
-        parse_measured(request.body()).map_err(|error| invalid(&error.to_string()))?;
+        json_body::parse(request.body()).map_err(|error| invalid(&error.to_string()))?;
     let credentials = Credentials::Password { name: username.into(), password: password.into() };
     let LoginOutcome { name, logged_in } =
         login::verify(app, request.client.peer, parts, &credentials).await?;

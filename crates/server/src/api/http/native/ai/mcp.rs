@@ -17,8 +17,8 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
 use crate::auth::{AiName, Allowed, Read};
-use crate::codec::bounded_json::parse_measured;
 use crate::codec::form::{Form, FormError, FormParams};
+use crate::codec::json_body;
 use crate::domain::ai::changes::{AiWrite, AiWritten, PolicyPath};
 use crate::domain::ai::documents::shortened;
 use crate::domain::ai::error::AiError;
@@ -145,7 +145,7 @@ pub(crate) async fn update(request: NativeRequest) -> NativeResult<Json<McpUpdat
         note,
         request_approval,
         emergency,
-    } = parse_measured(request.body()).map_err(|error| invalid(&error))?;
+    } = json_body::parse(request.body()).map_err(|error| invalid(&error))?;
     let allowed = request.caller().authorize(server_name(query.namespace(&namespace), &name)?)?;
     let is_enabled = action == McpUpdateAction::Enable;
     let update = match (action, tool.as_deref()) {

@@ -4,12 +4,11 @@ use bytes::Bytes;
 use quorate_core::command::{
     Cause, ChangeItem, ConfigMetadata, ExpectedMd5, Presence, Publish, Remove, WriteSource,
 };
-use quorate_core::content::{ContentType, Md5};
+use quorate_core::content::Md5;
 use serde::Deserialize;
 
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::params;
-use crate::codec::excerpt::excerpt;
 use crate::domain::config::check_fields;
 use crate::domain::operation::error::OperationError;
 
@@ -113,21 +112,21 @@ pub(crate) enum ChangeFieldError {
     Param(#[from] params::ParamError),
     #[error(transparent)]
     Metadata(#[from] OperationError),
-    #[error("invalid waitForListeners {value:?}: expected all or a percentage such as 50%", value = excerpt(.0))]
-    Wait(String),
+    #[error("invalid waitForListeners: expected all or a percentage such as 50%")]
+    Wait,
     #[error("waitTimeoutMs must be between 1 and {max}")]
     WaitTimeout { max: u64 },
-    #[error("invalid expectedMd5 {value:?}: expected 32 hexadecimal digits", value = excerpt(.0))]
-    Md5(String),
-    #[error("unknown config type {value:?}", value = excerpt(.0))]
-    ContentType(String),
+    #[error("invalid expectedMd5: expected 32 hexadecimal digits")]
+    Md5,
+    #[error(transparent)]
+    ContentType(#[from] params::UnknownConfigType),
     #[error("only=new is not valid for a remove; use old or any")]
     RemoveNew,
 }
 
 fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, ChangeFieldError> {
     let Some(text) = md5 else { return Ok(None) };
-    let md5 = Md5::parse(&text).ok_or(ChangeFieldError::Md5(text))?;
+    let md5 = Md5::parse(&text).ok_or(ChangeFieldError::Md5)?;
     Ok(Some(ExpectedMd5::Digest(md5)))
 }
 
@@ -164,10 +163,7 @@ pub(crate) fn read_part(
             };
             check_fields(&metadata, write_source)?;
             let expected = expected(publish.expected_md5)?;
-            let content_type = ContentType::parse_or_text(&publish.r#type);
-            if !publish.r#type.is_empty() && content_type.as_str() != publish.r#type {
-                return Err(ChangeFieldError::ContentType(publish.r#type));
-            }
+            let content_type = params::optional_config_type(&publish.r#type)?.unwrap_or_default();
             let content = Bytes::from(publish.content.into_bytes().into_boxed_slice());
             Ok(ChangeItem::Publish(Publish {
                 key,

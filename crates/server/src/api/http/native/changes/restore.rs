@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use hyper::StatusCode;
 use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
-use quorate_core::content::ContentType;
 use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
 
@@ -25,8 +24,7 @@ use crate::api::native_types::restore::{
 };
 use crate::api::params;
 use crate::api::state::App;
-use crate::codec::bounded_json::parse_measured;
-use crate::codec::excerpt::excerpt;
+use crate::codec::json_body;
 use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::masking::rejection::UnreadableParts;
 use crate::domain::config::restore::past_state::{InvalidTarget, RestoreTarget};
@@ -123,8 +121,8 @@ enum RestorePartError {
     Param(#[from] params::ParamError),
     #[error("specify at most one of version and absent")]
     Both,
-    #[error("unknown config type {value:?}", value = excerpt(.0))]
-    ContentType(String),
+    #[error(transparent)]
+    ContentType(#[from] params::UnknownConfigType),
     #[error("the config appears more than once in changes")]
     Repeated,
 }
@@ -133,10 +131,8 @@ fn read_part(part: RestorePart, query: &WriteQuery) -> Result<RestoreItem, Resto
     let key = params::checked_key(query.namespace(&part.namespace), &part.data_id, &part.group)?;
     let origin = match (part.version, part.absent) {
         (Some(_), true) => return Err(RestorePartError::Both),
-        (Some(version), false) if ContentType::parse(&version.r#type).is_none() => {
-            return Err(RestorePartError::ContentType(version.r#type));
-        }
         (Some(version), false) => {
+            params::config_type(&version.r#type)?;
             params::content(&version.content)?;
             VersionOrigin::Backup(Some(version))
         }
@@ -180,7 +176,7 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<RestoreRe
     let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
     let bytes = request.shared_body();
     let batch = body::parse_write(bytes.len(), move || {
-        parse_measured::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
+        json_body::parse::<RestoreRequest>(&bytes).map_err(|it| bad_request(&it.to_string()))
     });
     let batch = batch.await?;
     if batch.request_approval && batch.emergency.is_some() {

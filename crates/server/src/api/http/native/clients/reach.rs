@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::content::ContentType;
 use quorate_core::key::GroupKey;
 
 use crate::api::http::native::pipeline::reply::{
@@ -16,8 +15,7 @@ use crate::api::native_types::reach::{
 use crate::api::params;
 use crate::api::state::ScanError;
 use crate::auth::Action;
-use crate::codec::bounded_json::parse_measured;
-use crate::codec::excerpt::excerpt;
+use crate::codec::json_body::{self, Alternatives};
 use crate::domain::applications::clients::{self, ClientFilter};
 use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::applications::reach;
@@ -70,11 +68,14 @@ fn or_incomplete<T>(
 }
 
 fn parse_subject(bytes: &[u8]) -> NativeResult<ReachSubject> {
+    const SUBJECTS: Alternatives =
+        Alternatives { lists: &["configs", "drafts", "revisions"], others: &["rollout"] };
     let check_count = |name: &str, count: usize, max: usize| {
         let text = || bad_request(&format!("{name} must have between 1 and {max} entries"));
         (1..=max).contains(&count).then_some(()).ok_or_else(text)
     };
-    Ok(match parse_measured(bytes).map_err(|error| bad_request(&error.to_string()))? {
+    let request = json_body::parse_alternative(bytes, &SUBJECTS);
+    Ok(match request.map_err(|error| bad_request(&error.to_string()))? {
         ReachRequest::Configs(names) => {
             check_count("configs", names.len(), MAX_REACH_CONFIGS)?;
             let keys = names.iter().map(|it| parse_key(it.parts()));
@@ -98,10 +99,8 @@ fn parse_key([namespace, group, data_id]: [&str; 3]) -> NativeResult<GroupKey> {
 
 fn parse_draft(draft: ReachDraft) -> NativeResult<(GroupKey, DraftContent)> {
     let key = parse_key([&draft.namespace, &draft.group, &draft.data_id])?;
-    let kind = ContentType::parse(&draft.r#type);
-    if kind.is_none() && !draft.r#type.is_empty() {
-        return Err(bad_request(&format!("unknown config type {:?}", excerpt(&draft.r#type))));
-    }
+    let kind = params::optional_config_type(&draft.r#type);
+    let kind = kind.map_err(|error| bad_request(&error.to_string()))?;
     match (draft.content, draft.version.as_deref().map(VersionSelector::parse)) {
         (Some(content), None) => Ok((key, DraftContent::Text(content.into(), kind))),
         (None, Some(Some(selector))) => Ok((key, DraftContent::Stored(selector))),

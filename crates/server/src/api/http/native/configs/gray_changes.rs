@@ -21,7 +21,7 @@ use crate::api::http::request::body;
 use crate::api::native_types::config::{GrayChangeResult, LabelReleaseRequest};
 use crate::api::params;
 use crate::auth::{Allowed, Caller, Write};
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::config::{self, PublishRequest, read_note};
 
 /// Starts or replaces a gray release by label expression.
@@ -32,7 +32,7 @@ pub(crate) async fn start(mut request: NativeRequest) -> NativeResult<Json<GrayC
     let buffered = request.take_body();
     let (name, publish) = body::parse_write(buffered.bytes.len(), move || {
         let LabelReleaseRequest { labels, content, encrypted_data_key, note, user } =
-            parse_measured(&buffered.bytes)
+            json_body::parse(&buffered.bytes)
                 .map_err(|error| bad_request(&format!("invalid request body: {error}")))?;
         let labels = LabelExpression::parse(&labels)
             .map_err(|error| bad_request(&format!("invalid labels: {error}")))?;

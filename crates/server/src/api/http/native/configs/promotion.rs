@@ -12,7 +12,7 @@ use crate::api::native_types::config::ConfigName;
 use crate::api::native_types::promotion::PromotionRequest;
 use crate::api::params;
 use crate::auth::Caller;
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::profile_pairs::{self, ProfilePairs};
 use crate::domain::config::promotion::KeyPromotion;
@@ -41,7 +41,7 @@ fn parse_and_plan(
     body: &BufferedBody,
 ) -> NativeResult<PromotionPlan> {
     let PromotionRequest { source, target, selection, with_content } =
-        parse_measured(&body.bytes).map_err(|error| bad_request(&error.to_string()))?;
+        json_body::parse(&body.bytes).map_err(|error| bad_request(&error.to_string()))?;
     let key = |name: &ConfigName| {
         params::checked_key(&name.namespace, &name.data_id, &name.group)
             .map_err(|reason| bad_request(&reason.to_string()))

@@ -1,14 +1,13 @@
 //! Checks draft content for syntax errors and likely mistakes.
 
-use quorate_core::content::ContentType;
 use serde::Deserialize;
 
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::body::BufferedBody;
 use crate::api::native_types::config::{SyntaxCheck, SyntaxProblem};
-use crate::codec::bounded_json::parse_measured;
-use crate::codec::excerpt::excerpt;
+use crate::api::params;
+use crate::codec::json_body;
 use crate::document::error::SyntaxError;
 use crate::document::findings::ContentWarning;
 use crate::document::format::DocumentFormat;
@@ -44,11 +43,8 @@ pub(crate) async fn check_draft(
 
 fn check(buffered: &BufferedBody, memory: usize) -> NativeResult<Inspection> {
     let DraftForm { r#type: kind, content } =
-        parse_measured(&buffered.bytes).map_err(|error| bad_request(&error.to_string()))?;
-    let known = ContentType::parse_or_text(&kind);
-    if known.as_str() != kind {
-        return Err(bad_request(&format!("unknown config type {kind:?}", kind = excerpt(&kind))));
-    }
+        json_body::parse(&buffered.bytes).map_err(|error| bad_request(&error.to_string()))?;
+    let known = params::config_type(&kind).map_err(|error| bad_request(&error.to_string()))?;
     Ok(inspect(DocumentFormat::named(known), content.as_bytes(), memory))
 }
 

@@ -11,7 +11,7 @@ use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, Response};
 use crate::api::native_types::integrations::{EndpointList, WebhookList};
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::safe_changes::events::filter::FilterError;
 use crate::domain::safe_changes::integrations::delivery::TestDelivery;
 use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
@@ -70,7 +70,7 @@ fn parse<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<T> {
         let text = format!("the request body exceeds {MAX_BODY_BYTES} bytes");
         return Err(coded_error(StatusCode::PAYLOAD_TOO_LARGE, ApiErrorCode::TooLarge, &text));
     }
-    parse_measured(if bytes.is_empty() { b"{}".as_slice() } else { bytes }).map_err(|error| {
+    json_body::parse(if bytes.is_empty() { b"{}".as_slice() } else { bytes }).map_err(|error| {
         let text = format!("invalid request body: {error}");
         coded_error(StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest, &text)
     })

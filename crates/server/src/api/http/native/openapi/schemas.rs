@@ -48,6 +48,7 @@ impl SchemaSet {
             RecursiveTransform(as_response).transform(&mut request);
             assert_eq!(request.as_value(), response, "requests need their own type for {name}");
         }
+        all.values_mut().for_each(add_variant_fields);
         let variants = all.iter_mut().flat_map(|(name, schema)| name_variants(name, schema));
         for (name, variant) in variants.collect::<Vec<_>>() {
             assert_eq!(all.insert(name, variant), None, "a variant has the name of a type");
@@ -55,6 +56,11 @@ impl SchemaSet {
         // schemars numbers the second type with a name.
         let numbered = all.keys().find(|name| name.ends_with(char::is_numeric));
         assert_eq!(numbered, None, "two types have the same schema name");
+        // In Go, `NewRollout` is the constructor of `Rollout`.
+        let is_constructor = |name: &&String| {
+            name.strip_prefix("New").is_some_and(|constructed| all.contains_key(constructed))
+        };
+        assert_eq!(all.keys().find(is_constructor), None, "a schema has a constructor's name");
         all.sort_keys();
         all
     }
@@ -64,6 +70,31 @@ fn generate(generator: &mut SchemaGenerator, source: SchemaSource) -> Value {
     let mut schema = source(generator);
     generator.transforms_mut().for_each(|transform| transform.transform(&mut schema));
     schema.to_value()
+}
+
+/// Lists the fields of all variants of a tagged enum beside its `oneOf`. A generator can then make
+/// one class of it, which also reads the variants that later releases add.
+fn add_variant_fields(schema: &mut Value) {
+    let Some(variants) = schema.get("oneOf").and_then(Value::as_array) else { return };
+    let Some(tag) = variants[0]["required"][0].as_str().map(str::to_owned) else { return };
+    let tags = variants.iter().map(|variant| variant["properties"][&tag]["enum"].get(0));
+    let Some(tags) = tags.collect::<Option<Vec<_>>>() else { return };
+    let mut fields = Map::new();
+    for (name, field) in variants.iter().flat_map(|it| it["properties"].as_object().unwrap()) {
+        let mut field = field.clone();
+        field.as_object_mut().unwrap().shift_remove("description");
+        let merged = fields.entry(name).or_insert_with(|| field.clone());
+        let nullable = |inner: &Value| json!({"anyOf": [inner, {"type": "null"}]});
+        if field == nullable(merged) {
+            *merged = field;
+        } else if *merged != field && *merged != nullable(&field) {
+            *merged = json!({});
+        }
+    }
+    fields[&tag] = json!({"type": "string", "enum": tags});
+    schema["type"] = json!("object");
+    schema["properties"] = fields.into();
+    schema["required"] = json!([tag]);
 }
 
 /// Replaces each object variant of an enum with a reference, and returns the variants by name.

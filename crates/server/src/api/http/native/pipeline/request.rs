@@ -20,7 +20,7 @@ use crate::api::http::response::{EarlyResponse, error_page};
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;
-use crate::codec::bounded_json::parse_measured;
+use crate::codec::json_body;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -90,7 +90,7 @@ impl NativeRequest {
 
     /// Parses the body, or fails with 400.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> NativeResult<T> {
-        parse_measured(self.body()).map_err(|error| bad_request(&error.to_string()))
+        json_body::parse(self.body()).map_err(|error| bad_request(&error.to_string()))
     }
 
     /// Takes the snapshot that a query of configs reads. Its revision becomes the `Quorate-Revision`

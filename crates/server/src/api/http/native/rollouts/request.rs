@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::api::http::native::changes::part::{ChangePart, read_part};
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::auth::Caller;
-use crate::codec::bounded_json::parse_measured;
 use crate::codec::form::FormParams;
+use crate::codec::json_body::{self, Alternatives};
 use crate::codec::time::rfc3339_ms;
 use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::{check_author, read_note};
@@ -30,7 +30,7 @@ pub(super) const MAX_PAGE_SIZE: usize = 200;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NewRollout"))]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "RolloutRequest"))]
 pub(super) struct CreateRolloutBody {
     /// The changes to apply. Each config may appear only once.
     #[cfg_attr(test, schemars(length(min = 1, max = MAX_PARTS)))]
@@ -86,7 +86,7 @@ pub(super) struct RolloutActionBody {
 }
 
 fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RolloutError> {
-    parse_measured(bytes).map_err(|error| RolloutError::invalid("body", error.to_string()))
+    json_body::parse(bytes).map_err(|error| RolloutError::invalid("body", error.to_string()))
 }
 
 fn author(
@@ -165,11 +165,15 @@ pub(super) fn new_rollout(
 }
 
 fn strategy_choice(value: Option<Value>) -> Result<StrategyChoice, RolloutError> {
-    let Some(value) = value else { return Ok(StrategyChoice::Unspecified) };
+    let Some(mut value) = value else { return Ok(StrategyChoice::Unspecified) };
+    remove_unset_selectors(&mut value);
     match value.as_str() {
         Some("default") => Ok(StrategyChoice::Default),
         Some("none") => Ok(StrategyChoice::None),
         Some(name) => Ok(StrategyChoice::Named(name.to_owned())),
+        None if !value.is_object() => {
+            Err(RolloutError::invalid("strategy", "must be a name or an object"))
+        }
         // Responses show `none` in this form.
         None if value == serde_json::json!(Strategy::default()) => Ok(StrategyChoice::None),
         None => Strategy::parse(&value, RolloutTiming::current().min_bake())
@@ -178,6 +182,16 @@ fn strategy_choice(value: Option<Value>) -> Result<StrategyChoice, RolloutError>
                 let separator = if field.is_empty() { "" } else { "." };
                 RolloutError::invalid(format!("strategy{separator}{field}"), reason)
             }),
+    }
+}
+
+/// Removes an empty `addresses` beside another selector. A policy may not have one, because it is
+/// stored as written, and earlier releases reject it.
+fn remove_unset_selectors(strategy: &mut Value) {
+    const SELECTORS: Alternatives =
+        Alternatives { lists: &["addresses"], others: &["count", "percent", "labels"] };
+    for step in strategy.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten() {
+        SELECTORS.remove_unset_lists(step);
     }
 }
 

@@ -13,13 +13,13 @@ use crate::domain::safe_changes::strategy::step::OnUnknown;
 #[schemars(untagged, inline)]
 pub(super) enum RequestedStrategy {
     Named(String),
-    Inline(NewStrategy),
+    Inline(StrategyRequest),
 }
 
 /// Without steps, the strategy has those of the built-in standard.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields, rename_all = "camelCase")]
-pub(super) struct NewStrategy {
+pub(super) struct StrategyRequest {
     /// Each step has one selector. The last step is percent 100.
     #[schemars(default, length(min = 1, max = MAX_STEPS))]
     steps: Vec<NewStep>,
@@ -36,6 +36,7 @@ struct NewStep {
     count: u32,
     #[schemars(range(min = 1, max = 100))]
     percent: u8,
+    /// An empty list beside another selector is ignored, except in a policy.
     addresses: Vec<String>,
     #[schemars(length(max = 1024))]
     labels: String,

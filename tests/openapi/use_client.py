@@ -3,46 +3,15 @@
 Usage: use_client.py BINARY
 """
 
-import contextlib
-import json
-import secrets
-import subprocess
 import sys
-import tempfile
-import time
-from collections.abc import Iterator
-from pathlib import Path
 
-import httpx
+from node import running_node
 from quorate_client import AuthenticatedClient, Client, models
 from quorate_client.api.access import change_access
 from quorate_client.api.changes import apply_changes
 from quorate_client.api.configs import view_config
 
-START_TIMEOUT_SECONDS = 60
 CONTENT = "greeting: 你好\n"
-
-
-@contextlib.contextmanager
-def running_node(binary: str, home: Path) -> Iterator[tuple[str, str]]:
-    """Starts a node, and yields its URL and the administrator's token."""
-    login = {"username": "nacos", "password": secrets.token_hex()}
-    (home / "password").write_text(login["password"])
-    command = [binary, "serve", "--data-dir=data", "--auth=enforce", "--first-password-file=password", "--log=error"]
-    command += [f"--{port}-listen=127.0.0.1:0" for port in ("http", "grpc", "peer")]
-    with subprocess.Popen(command, cwd=home, env={}) as node, contextlib.ExitStack() as cleanup:
-        cleanup.callback(node.terminate)
-        deadline = time.monotonic() + START_TIMEOUT_SECONDS
-        while True:
-            try:
-                url = f"http://127.0.0.1:{json.loads((home / 'data/ports.json').read_text())['http']}"
-                response = httpx.post(f"{url}/nacos/v1/auth/login", data=login, trust_env=False).raise_for_status()
-                break
-            except (OSError, ValueError, httpx.HTTPError):
-                if node.poll() is not None or time.monotonic() > deadline:
-                    raise
-                time.sleep(0.1)
-        yield url, response.json()["accessToken"]
 
 
 def check(url: str, token: str) -> None:
@@ -70,5 +39,5 @@ def check(url: str, token: str) -> None:
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as folder, running_node(sys.argv[1], Path(folder)) as started:
+    with running_node(sys.argv[1]) as started:
         check(*started)

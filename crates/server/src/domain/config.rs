@@ -8,6 +8,7 @@ mod content_check;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
 pub mod dubbo;
+pub(crate) mod field_limits;
 pub(crate) mod freezes;
 pub(crate) mod gray_list;
 pub(crate) mod history;
@@ -47,6 +48,7 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use self::field_limits::MAX_TAGS;
 use self::listeners::{AwaitedListeners, DeliveryReport, Wait};
 use self::propose::{propose_config_write, propose_or_bypass};
 pub(crate) use self::request::{
@@ -382,9 +384,6 @@ pub(crate) fn check_fields(
     metadata: &ConfigMetadata,
     write_source: &WriteSource,
 ) -> Result<(), OperationError> {
-    const TAGS: usize = 5;
-    /// Maximum length of all tags together, including the commas.
-    const TAGS_UNITS: usize = 1024;
     let ConfigMetadata {
         app,
         tags,
@@ -398,22 +397,23 @@ pub(crate) fn check_fields(
     let all_tags = tags.as_deref().unwrap_or_default();
     // Trailing empty tags are ignored.
     let tags = || all_tags.trim_end_matches(',').split(',');
-    if tags().count() > TAGS {
-        return Err(OperationError::FieldTooLong(format!("too much config_tags, over {TAGS}")));
+    if tags().count() > MAX_TAGS {
+        return Err(OperationError::FieldTooLong(format!("too much config_tags, over {MAX_TAGS}")));
     }
     let described = [
-        ("config_tags", all_tags, TAGS_UNITS),
-        ("desc", description.as_str(), 128),
-        ("use", used_for, 32),
-        ("effect", effect, 32),
-        ("schema", schema, 32_768),
+        ("config_tags", all_tags, field_limits::MAX_ALL_TAGS_UNITS),
+        ("desc", description.as_str(), field_limits::MAX_DESCRIPTION_UNITS),
+        ("use", used_for, field_limits::MAX_USE_UNITS),
+        ("effect", effect, field_limits::MAX_EFFECT_UNITS),
+        ("schema", schema, field_limits::MAX_SCHEMA_UNITS),
     ];
-    let too_long = tags().map(|tag| ("tag", tag, 64)).chain(described);
+    let too_long = tags().map(|tag| ("tag", tag, field_limits::MAX_TAG_UNITS)).chain(described);
     if let Some((name, _, limit)) = { too_long }.find(|(_, text, limit)| exceeds(text, *limit)) {
         return Err(OperationError::FieldTooLong(format!("too long {name}, over {limit}")));
     }
-    check_column("the application name (appName)", app.as_deref().unwrap_or_default(), 128)?;
-    check_column("encryptedDataKey", encrypted_data_key, 1024)?;
+    let app = app.as_deref().unwrap_or_default();
+    check_column("the application name (appName)", app, field_limits::MAX_APP_UNITS)?;
+    check_column("encryptedDataKey", encrypted_data_key, field_limits::MAX_DATA_KEY_UNITS)?;
     check_author(write_source)
 }
 

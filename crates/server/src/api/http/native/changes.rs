@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use quorate_core::command::{ChangeItem, WriteSource};
+#[cfg(test)]
+use quorate_core::model::history::MAX_NOTE_CHARS;
 use serde::Deserialize;
 
 use self::part::{ChangeFieldError, ChangePart, read_part};
@@ -29,6 +31,8 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::config::ChangesResult;
 use crate::auth::Caller;
+#[cfg(test)]
+use crate::auth::MAX_AUTHOR_UNITS;
 use crate::codec::json_body;
 use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::listeners::{ListenerPercent, Wait};
@@ -53,11 +57,11 @@ struct ChangesRequest {
     /// Author to record in the history. An authenticated user's name takes precedence, and the
     /// field is ignored when access control is enforced.
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = MAX_AUTHOR_UNITS)))]
     user: String,
     /// Reason for the change, stored in the history. One line without control characters. Requires
     /// feature level 8.
-    #[cfg_attr(test, schemars(length(max = 256)))]
+    #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     note: Option<String>,
     /// Reason for bypassing the namespace's policy, as one line of 1 to 256 characters. Requires
     /// the administer permission on every config, and is recorded in the audit log and as an event.

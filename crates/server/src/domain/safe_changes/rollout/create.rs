@@ -40,7 +40,7 @@ use crate::domain::safe_changes::strategy::{STANDARD, Strategy};
 const MAX_CONTENT_BYTES: usize = 8 << 20;
 /// Maximum number of updates in a rollout with steps.
 const MAX_STAGED_KEYS: usize = 20;
-const MAX_REQUEST_ID_BYTES: usize = 128;
+pub(crate) const MAX_REQUEST_ID_BYTES: usize = 128;
 const HOUR_MS: u64 = 60 * 60 * 1000;
 /// The time for which a scheduled rollout may start, unless the request sets `notAfter`.
 const SCHEDULED_LIFETIME_MS: u64 = HOUR_MS;

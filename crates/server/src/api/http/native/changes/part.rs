@@ -5,11 +5,15 @@ use quorate_core::command::{
     Cause, ChangeItem, ConfigMetadata, ExpectedMd5, Presence, Publish, Remove, WriteSource,
 };
 use quorate_core::content::Md5;
+#[cfg(test)]
+use quorate_core::key::{DataId, Group};
 use serde::Deserialize;
 
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::params;
 use crate::domain::config::check_fields;
+#[cfg(test)]
+use crate::domain::config::field_limits;
 use crate::domain::operation::error::OperationError;
 
 #[derive(Deserialize)]
@@ -27,9 +31,9 @@ pub(crate) struct PublishPart {
     /// Namespace ID. Blank means public.
     #[serde(default)]
     namespace: String,
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = Group::MAX_CHARS)))]
     group: String,
-    #[cfg_attr(test, schemars(length(max = 256)))]
+    #[cfg_attr(test, schemars(length(max = DataId::MAX_CHARS)))]
     data_id: String,
     /// Config content: at most 10485760 UTF-16 code units, and not only whitespace.
     #[cfg_attr(test, schemars(length(min = 1), pattern("\\S")))]
@@ -41,29 +45,29 @@ pub(crate) struct PublishPart {
     ])))]
     r#type: String,
     /// Application name. If omitted, the current value is kept.
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = field_limits::MAX_APP_UNITS)))]
     app: Option<String>,
     /// Up to 5 comma-separated tags. If omitted, the current tags are kept.
     tags: Option<String>,
     /// If omitted, the field is cleared.
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = field_limits::MAX_DESCRIPTION_UNITS)))]
     description: String,
     /// If omitted, the field is cleared.
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 32)))]
+    #[cfg_attr(test, schemars(length(max = field_limits::MAX_USE_UNITS)))]
     r#use: String,
     /// If omitted, the field is cleared.
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 32)))]
+    #[cfg_attr(test, schemars(length(max = field_limits::MAX_EFFECT_UNITS)))]
     effect: String,
     /// If omitted, the field is cleared.
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 32_768)))]
+    #[cfg_attr(test, schemars(length(max = field_limits::MAX_SCHEMA_UNITS)))]
     schema: String,
     /// If omitted, the field is cleared.
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 1024)))]
+    #[cfg_attr(test, schemars(length(max = field_limits::MAX_DATA_KEY_UNITS)))]
     encrypted_data_key: String,
     /// Compare-and-swap: the config must exist and its current content must have this MD5.
     #[cfg_attr(test, schemars(pattern("^[0-9a-f]{32}$")))]
@@ -81,9 +85,9 @@ pub(crate) struct RemovePart {
     /// Namespace ID. Blank means public.
     #[serde(default)]
     namespace: String,
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = Group::MAX_CHARS)))]
     group: String,
-    #[cfg_attr(test, schemars(length(max = 256)))]
+    #[cfg_attr(test, schemars(length(max = DataId::MAX_CHARS)))]
     data_id: String,
     #[cfg_attr(test, schemars(pattern("^[0-9a-f]{32}$")))]
     expected_md5: Option<String>,

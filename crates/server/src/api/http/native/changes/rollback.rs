@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use quorate_core::command::{ChangeItem, WriteSource};
+#[cfg(test)]
+use quorate_core::model::history::MAX_NOTE_CHARS;
 use quorate_core::store::HistoryEntry;
 use quorate_core::time::Revision;
 use serde::Deserialize;
@@ -18,6 +20,8 @@ use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::config::ChangesResult;
 use crate::audit::Outcome;
+#[cfg(test)]
+use crate::auth::MAX_AUTHOR_UNITS;
 use crate::auth::{Allowed, Denied, Write};
 use crate::domain::config::atomic_changes::{self, ChangeOptions, RollbackTarget};
 use crate::domain::config::masking::rejection::UnreadableParts;
@@ -54,11 +58,11 @@ struct RollbackRequest {
     /// if it is 0.
     expected_revision: Option<u64>,
     #[serde(default)]
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = MAX_AUTHOR_UNITS)))]
     user: String,
     /// Reason for the change, stored in the history. One line without control characters. Requires
     /// feature level 8.
-    #[cfg_attr(test, schemars(length(max = 256)))]
+    #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     note: Option<String>,
     /// Reason for bypassing the namespace's policy, as one line of 1 to 256 characters. Requires
     /// the administer permission on every config, and is recorded in the audit log and as an event.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_core::command::WriteSource;
 use quorate_core::key::NamespaceId;
+#[cfg(test)]
+use quorate_core::model::history::MAX_NOTE_CHARS;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -11,6 +13,8 @@ use serde_json::Value;
 use crate::api::http::native::changes::part::{ChangePart, read_part};
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::auth::Caller;
+#[cfg(test)]
+use crate::auth::MAX_AUTHOR_UNITS;
 use crate::codec::form::FormParams;
 use crate::codec::json_body::{self, Alternatives};
 use crate::codec::time::rfc3339_ms;
@@ -18,6 +22,8 @@ use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::{check_author, read_note};
 use crate::domain::operation::error::OperationError;
 use crate::domain::safe_changes::rollout::actions::{ActionRequest, RolloutAction};
+#[cfg(test)]
+use crate::domain::safe_changes::rollout::create::MAX_REQUEST_ID_BYTES;
 use crate::domain::safe_changes::rollout::create::{NewRollout, StrategyChoice};
 use crate::domain::safe_changes::rollout::error::RolloutError;
 use crate::domain::safe_changes::rollout::progress::RolloutState;
@@ -47,10 +53,10 @@ pub(super) struct CreateRolloutBody {
     #[cfg_attr(test, schemars(extend("type" = ["integer", "string", "null"])))]
     not_after: Option<Value>,
     /// One line without control characters.
-    #[cfg_attr(test, schemars(length(max = 256)))]
+    #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     reason: Option<String>,
     /// A repeated request with this ID returns the author's existing rollout.
-    #[cfg_attr(test, schemars(length(min = 1, max = 128)))]
+    #[cfg_attr(test, schemars(length(min = 1, max = MAX_REQUEST_ID_BYTES)))]
     request_id: Option<String>,
     /// Return an open rollout with the same changes, strategy and schedule, if the caller may read
     /// it. Fail with 409 if another open rollout changes one of the configs.
@@ -64,7 +70,7 @@ pub(super) struct CreateRolloutBody {
     dry_run: bool,
     /// Author to record in the history. An authenticated user's name takes precedence, and the
     /// field is ignored when access control is enforced.
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = MAX_AUTHOR_UNITS)))]
     user: Option<String>,
 }
 
@@ -77,11 +83,11 @@ pub(super) struct RolloutActionBody {
     #[serde(default, rename = "skipSteps")]
     skips_steps: bool,
     /// One line without control characters.
-    #[cfg_attr(test, schemars(length(max = 256)))]
+    #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     reason: Option<String>,
     /// Author to record in the history. An authenticated user's name takes precedence, and the
     /// field is ignored when access control is enforced.
-    #[cfg_attr(test, schemars(length(max = 128)))]
+    #[cfg_attr(test, schemars(length(max = MAX_AUTHOR_UNITS)))]
     user: Option<String>,
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::key::GroupKey;
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
@@ -17,16 +16,7 @@ use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::redelivery::RedeliveryOffer;
-
-/// The fields that identify a config.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct ConfigName {
-    pub namespace: String,
-    pub group: String,
-    pub data_id: String,
-}
+pub use crate::domain::operation::config_name::ConfigName;
 
 /// The fields that identify a config in a request.
 // The handlers parse a `ConfigName`, and then reject an empty group or data ID.
@@ -39,22 +29,6 @@ pub(super) struct RequestedConfig {
     namespace: String,
     group: String,
     data_id: String,
-}
-
-impl ConfigName {
-    pub fn parts(&self) -> [&str; 3] {
-        [&self.namespace, &self.group, &self.data_id]
-    }
-}
-
-impl From<&GroupKey> for ConfigName {
-    fn from(key: &GroupKey) -> Self {
-        Self {
-            namespace: key.namespace().to_owned(),
-            group: key.group().to_owned(),
-            data_id: key.data_id().to_owned(),
-        }
-    }
 }
 
 /// The response of `GET /quorate/v1/configs`.

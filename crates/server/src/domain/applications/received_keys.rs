@@ -14,9 +14,9 @@ use crate::codec::excerpt::limit_message;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
 use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};
+use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::safe_changes::events::event::EventKey;
 
 const MAX_GROUPS: usize = 20;
 /// The size of the definitions after which no further config is listed.
@@ -58,7 +58,7 @@ pub struct ReceiverGroup {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReceivedConfig {
     #[serde(flatten)]
-    pub config: EventKey,
+    pub config: ConfigName,
     pub revision: Option<u64>,
     /// The gray release that had this version. That of a staged rollout is named `rollout`.
     pub gray_release: Option<String>,
@@ -108,7 +108,7 @@ pub struct ReceivedKey {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReceivedDefinition {
     #[serde(flatten)]
-    pub config: EventKey,
+    pub config: ConfigName,
     /// The key as this config spells it.
     pub key: String,
     /// The profile of this definition, or empty.

@@ -6,7 +6,7 @@ use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::shell;
-use crate::domain::safe_changes::events::event::EventKey;
+use crate::domain::operation::config_name::ConfigName;
 use crate::domain::safe_changes::events::ring;
 use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
 use crate::platform::clock;
@@ -17,7 +17,7 @@ use crate::platform::clock;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SuspectChange {
     #[serde(flatten)]
-    pub(crate) config: EventKey,
+    pub(crate) config: ConfigName,
     /// Null for a deletion.
     pub(crate) revision: Option<u64>,
     /// The rollout that published it in the last 72 hours.
@@ -72,7 +72,7 @@ impl SuspectChange {
     }
 
     pub(crate) fn cause(&self) -> String {
-        let EventKey { namespace, group, data_id } = &self.config;
+        let ConfigName { namespace, group, data_id } = &self.config;
         let version =
             self.revision.map_or("the deletion".to_owned(), |it| format!("revision {it}"));
         let change = format!("{version} of {namespace}/{group}/{data_id}");

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use crate::domain::applications::model::survey::HoldingGap;
-use crate::domain::safe_changes::events::event::EventKey;
+use crate::domain::operation::config_name::ConfigName;
+#[cfg(test)]
+use crate::domain::operation::config_name::EventKeySchema;
 
 /// The running applications that a change may not reach.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -17,7 +19,8 @@ pub struct ReachReport {
     pub incomplete: BTreeSet<HoldingGap>,
     /// Up to 20 configs that cause the reason `unknownKeys`. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub uncompared: Vec<EventKey>,
+    #[cfg_attr(test, schemars(with = "Vec<EventKeySchema>"))]
+    pub uncompared: Vec<ConfigName>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -40,7 +43,7 @@ pub struct ApplicationReach {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UnheardConfig {
     #[serde(flatten)]
-    pub config: EventKey,
+    pub config: ConfigName,
     /// The revision that the clients read. Null if it is unknown, or with `isAbsent`.
     pub revision: Option<u64>,
     /// Whether the config did not exist when the clients read it.
@@ -57,7 +60,7 @@ pub struct UnheardConfig {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OtherDefinition {
     #[serde(flatten)]
-    pub config: EventKey,
+    pub config: ConfigName,
     /// The key as the changed config spells it, masked as in a view.
     pub key: String,
     /// The key as this config spells it, masked as in a view.

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
 use crate::domain::discovery::verdict::Turnover;
-use crate::domain::safe_changes::events::event::EventKey;
+use crate::domain::operation::config_name::ConfigName;
+#[cfg(test)]
+use crate::domain::operation::config_name::EventKeySchema;
 
 /// The type of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +59,8 @@ pub struct ServiceEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check: Option<UnhealthyCause>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub config: Option<EventKey>,
+    #[cfg_attr(test, schemars(with = "Option<EventKeySchema>"))]
+    pub config: Option<ConfigName>,
     /// Revision of the received config. Absent for a deletion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,

@@ -14,8 +14,9 @@ use super::unconfirmed::remove_refuted;
 use crate::auth::{Action, Allowed, Caller, Read};
 use crate::domain::discovery::state::Naming;
 use crate::domain::discovery::{failed_starts, outages, services};
+use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
-use crate::domain::safe_changes::events::event::{EventKey, EventService};
+use crate::domain::safe_changes::events::event::EventService;
 use crate::domain::safe_changes::events::ring;
 
 /// Maximum number of events in a response.
@@ -83,7 +84,7 @@ pub(crate) async fn list(
         remove_refuted(&mut events, healthy.collect());
     }
     remove_duplicates(&mut events);
-    let may_read = |it: &EventKey| {
+    let may_read = |it: &ConfigName| {
         GroupKey::parse(&it.namespace, &it.group, &it.data_id)
             .is_ok_and(|key| caller.can(&key, Action::Read))
     };

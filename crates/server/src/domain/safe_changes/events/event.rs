@@ -1,11 +1,14 @@
 //! The JSON of an event, which is the same in a watch and in a webhook request. An event names
 //! configs, but never contains their content or MD5.
 
-use quorate_core::key::GroupKey;
 use quorate_core::model::history::Operation;
 use quorate_core::naming::{ChangeCause, ServiceKey};
 use quorate_core::store::HistoryEntry;
 use serde::{Deserialize, Serialize};
+
+use crate::domain::operation::config_name::ConfigName;
+#[cfg(test)]
+use crate::domain::operation::config_name::EventKeySchema;
 
 /// The type of an event for a publish or removal.
 pub(crate) const CONFIG_CHANGED: &str = "config.changed";
@@ -49,7 +52,8 @@ pub struct FeedEvent {
     pub service: Option<EventService>,
     /// The configs that a rollout or policy event is about.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub configs: Vec<EventKey>,
+    #[cfg_attr(test, schemars(with = "Vec<EventKeySchema>"))]
+    pub configs: Vec<ConfigName>,
     /// True for a gap after which any change may be missing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) expired: bool,
@@ -83,30 +87,13 @@ impl EventService {
     }
 }
 
-/// The key of a config in an event.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct EventKey {
-    pub namespace: String,
-    pub group: String,
-    pub data_id: String,
-}
-
-impl From<&GroupKey> for EventKey {
-    fn from(key: &GroupKey) -> Self {
-        let [namespace, group, data_id] = key.parts().map(str::to_owned);
-        Self { namespace, group, data_id }
-    }
-}
-
 /// One write of a config or of a gray release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventChange {
     #[serde(flatten)]
-    pub key: EventKey,
+    pub key: ConfigName,
     /// `create`, `update` or `delete`.
     #[cfg_attr(test, schemars(extend("enum" = ["create", "update", "delete"])))]
     pub operation: String,
@@ -123,7 +110,7 @@ impl From<&HistoryEntry> for EventChange {
             Operation::Delete => "delete",
         };
         Self {
-            key: EventKey::from(&entry.key),
+            key: ConfigName::from(&entry.key),
             operation: operation.to_owned(),
             gray: entry.gray_name().map(str::to_owned),
         }

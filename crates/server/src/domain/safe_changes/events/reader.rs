@@ -8,10 +8,11 @@ use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
 
 use super::cursor::{EventId, FeedCursor};
-use super::event::{CONFIG_CHANGED, EventChange, EventKey, FeedEvent, GAP};
+use super::event::{CONFIG_CHANGED, EventChange, FeedEvent, GAP};
 use super::filter::FeedConsumer;
 use super::ring::{self, StoredEvent};
 use crate::codec::date::iso8601;
+use crate::domain::operation::config_name::ConfigName;
 
 /// The number of history entries and ring keys after which [`FeedReader::peek`] stops passing over
 /// events that the consumer does not receive.
@@ -186,7 +187,7 @@ impl FeedReader {
         let keys: Vec<_> =
             stored.keys.iter().filter_map(|key| GroupKey::from_record(key).ok()).collect();
         let configs: Vec<_> =
-            keys.iter().filter(|key| consumer.receives_key(key)).map(EventKey::from).collect();
+            keys.iter().filter(|key| consumer.receives_key(key)).map(ConfigName::from).collect();
         let is_visible = if let Some(service) = &stored.service {
             service.key().is_some_and(|key| consumer.receives_service(&key))
         } else if stored.keys.is_empty() {

@@ -10,8 +10,9 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 
 use crate::codec::date::iso8601;
+use crate::domain::operation::config_name::ConfigName;
 use crate::domain::safe_changes::events::event::{
-    CONFIG_CHANGED, EventKey, FeedEvent, GAP, SERVICE_DOWN, SERVICE_RECOVERED,
+    CONFIG_CHANGED, FeedEvent, GAP, SERVICE_DOWN, SERVICE_RECOVERED,
 };
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::platform::clock;
@@ -41,7 +42,7 @@ const PLAIN_EXTENSIONS: [&str; 6] = ["json", "toml", "txt", "xml", "yaml", "yml"
 /// Returns whether an event gets a chat message. Every rollout begins as pending, which is of
 /// interest only if reviewers must act.
 pub(super) fn has_chat_message(state: &State, event: &FeedEvent) -> bool {
-    let needs_approval = |key: &EventKey| {
+    let needs_approval = |key: &ConfigName| {
         let key = GroupKey::parse(&key.namespace, &key.group, &key.data_id).ok()?;
         let policy = NamespacePolicy::load(state, key.namespace());
         Some(policy.requirements([&key], clock::unix_ms()).ok()?.approvals > 0)
@@ -301,7 +302,7 @@ mod tests {
             rollout: Some(7),
             step: Some(2),
             reason: Some(text.to_owned()),
-            configs: vec![EventKey { namespace, group, data_id: text.to_owned() }; configs],
+            configs: vec![ConfigName { namespace, group, data_id: text.to_owned() }; configs],
             ..FeedEvent::default()
         }
     }

@@ -14,7 +14,6 @@ use quorate::codec::date::iso8601_seconds;
 use quorate::domain::applications::reach::notes::{
     HoldingGap, OtherDefinition, ReachReport, UnheardConfig,
 };
-use quorate::domain::safe_changes::events::event::EventKey;
 use tokio::time::timeout;
 
 use crate::cli::context::CommandContext;
@@ -157,7 +156,7 @@ fn limited(mut lines: Vec<String>, predicate: &str) -> Vec<String> {
     lines
 }
 
-pub(super) fn config_name(EventKey { namespace, group, data_id }: &EventKey) -> String {
+pub(super) fn config_name(ConfigName { namespace, group, data_id }: &ConfigName) -> String {
     format!("{namespace}/{group}/{data_id}")
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use hyper::StatusCode;
-use quorate::domain::safe_changes::events::event::{EventKey, FeedEvent};
+use quorate::api::native_types::config::ConfigName;
+use quorate::domain::safe_changes::events::event::FeedEvent;
 use quorate::platform::http_client::HttpResponse;
 use tokio::time::{sleep, timeout};
 
@@ -147,7 +148,7 @@ impl EventStreamParser {
 
 /// Formats an event as one line.
 fn describe(event: &FeedEvent) -> String {
-    let name = |key: &EventKey| format!("{}/{}/{}", key.namespace, key.group, key.data_id);
+    let name = |key: &ConfigName| format!("{}/{}/{}", key.namespace, key.group, key.data_id);
     let mut parts = vec![event.time.clone(), event.id.clone(), event.kind.clone()];
     parts.extend(event.actor.iter().map(|actor| format!("actor={actor}")));
     parts.extend(event.service.iter().map(|it| format!("service={}", it.full_name())));

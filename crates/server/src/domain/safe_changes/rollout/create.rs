@@ -10,6 +10,7 @@ use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 use quorate_raft::error::ProposeError;
 use quorate_raft::node::Node;
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::error::RolloutError;
@@ -233,17 +234,27 @@ fn digest(items: &[ChangeItem]) -> String {
     Md5::compute(items.iter().map(line).collect::<String>().as_bytes()).to_string()
 }
 
+/// The fields of a stored rollout that identify its request.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RequestIdentity {
+    author: String,
+    request_id: Option<String>,
+}
+
 /// Returns the rollout that the same author created with the same request ID.
 fn find_earlier(state: &State, new: &Rollout) -> Result<Option<Rollout>, RolloutError> {
     let Some(request_id) = &new.request_id else { return Ok(None) };
-    // Search the stored text first, to avoid decoding every record.
-    let field = format!("\"requestId\":{}", serde_json::Value::from(request_id.as_str()));
+    // Decoding only these fields allocates much less than decoding every record.
+    let is_repeated = |record: &[u8]| {
+        serde_json::from_slice::<RequestIdentity>(record)
+            .is_ok_and(|old| old.request_id == new.request_id && old.author == new.author)
+    };
     let entries = RolloutPhase::ALL.into_iter().flat_map(|phase| phase.entries(state));
     let earlier = entries
-        .filter(|(_, entry)| str::from_utf8(&entry.value).is_ok_and(|text| text.contains(&field)))
-        .filter_map(|(_, entry)| StoredRollout::decode(entry))
-        .map(|stored| stored.rollout)
-        .find(|old| old.request_id == new.request_id && old.author == new.author);
+        .filter(|(_, entry)| is_repeated(&entry.value))
+        .find_map(|(_, entry)| StoredRollout::decode(entry))
+        .map(|stored| stored.rollout);
     match earlier {
         Some(earlier) if earlier.digest != new.digest => Err(RolloutError::Conflict(format!(
             "requestId {request_id:?} was already used for rollout {}, which has other changes; \

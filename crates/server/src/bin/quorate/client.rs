@@ -12,7 +12,7 @@ mod credentials;
 pub(crate) mod current_config;
 pub(crate) mod denial;
 pub(crate) mod endpoints;
-mod failover;
+pub(crate) mod failover;
 pub(crate) mod identity;
 pub(crate) mod lenient_serde;
 pub(crate) mod older_release;

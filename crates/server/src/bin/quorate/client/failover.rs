@@ -1,9 +1,10 @@
 //! Sends a request to the first node that responds.
 
+use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use hyper::Method;
 use quorate::platform::http_client::HttpError;
 
@@ -39,6 +40,59 @@ impl NodeTimeouts {
     }
 }
 
+/// The error for a request to which no node has responded.
+#[derive(Debug, Default)]
+pub(crate) struct NoResponse {
+    failures: Vec<NodeFailure>,
+    may_be_applied: bool,
+}
+
+#[derive(Debug)]
+struct NodeFailure {
+    /// The node's address and its error.
+    reason: String,
+    advice: Option<FailureAdvice>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum FailureAdvice {
+    /// Use another address, which this flag sets.
+    OtherAddress(&'static str),
+    Hint(&'static str),
+}
+
+impl NoResponse {
+    /// Returns the message without the advice to pass another address, which misleads during an
+    /// outage of a known server.
+    pub(crate) fn without_address_advice(&self) -> String {
+        self.message(|advice| !matches!(advice, FailureAdvice::OtherAddress(_)))
+    }
+
+    fn message(&self, is_shown: fn(&FailureAdvice) -> bool) -> String {
+        let describe = |NodeFailure { reason, advice }: &NodeFailure| match advice.filter(is_shown)
+        {
+            Some(FailureAdvice::OtherAddress(flag)) => {
+                format!("{reason} (check the address, or set another with {flag})")
+            }
+            Some(FailureAdvice::Hint(hint)) => format!("{reason} ({hint})"),
+            None => reason.clone(),
+        };
+        let mut parts: Vec<_> = self.failures.iter().map(describe).collect();
+        if self.may_be_applied {
+            parts.push("the outcome is unknown: the request may have been applied".to_owned());
+        }
+        parts.join("; ")
+    }
+}
+
+impl fmt::Display for NoResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message(|_| true))
+    }
+}
+
+impl std::error::Error for NoResponse {}
+
 impl ApiClient {
     /// Sends a request to the preferred node. If that fails, tries the other nodes in turn, unless the
     /// request is a write that may have been applied.
@@ -50,15 +104,18 @@ impl ApiClient {
         let route = outgoing.path.split('?').next().unwrap_or_default();
         let is_read = outgoing.method == Method::GET || READS_WITH_BODY.contains(&route);
         let first = self.preferred.load(Ordering::Relaxed);
-        let (mut errors, mut unavailable) = (Vec::new(), None);
+        let mut failed = NoResponse::default();
+        let mut unavailable = None;
         for (index, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
             let address = &node.address;
             let base = match self.base_url(node, outgoing.path).await {
                 Ok(base) => base,
                 Err(error) => {
                     let advice =
-                        if let MountError::Http(it) = &error { self.advice(it) } else { "".into() };
-                    errors.push(format!("{address}: {error}{advice}"));
+                        if let MountError::Http(it) = &error { self.advice(it) } else { None };
+                    failed
+                        .failures
+                        .push(NodeFailure { reason: format!("{address}: {error}"), advice });
                     continue;
                 }
             };
@@ -68,7 +125,7 @@ impl ApiClient {
             if is_read && matches!(result, Err(HttpError::Interrupted(_))) {
                 result = self.exchange(&base, outgoing).await;
             }
-            let may_be_applied = match result {
+            failed.may_be_applied = match result {
                 Ok(response) if !(502..=504).contains(&response.status) => {
                     self.preferred.store(index, Ordering::Relaxed);
                     return Ok(response);
@@ -78,24 +135,26 @@ impl ApiClient {
                     !is_read
                 }
                 Err(error) => {
-                    errors.push(format!("{address}: {error}{}", self.advice(&error)));
+                    let advice = self.advice(&error);
+                    failed
+                        .failures
+                        .push(NodeFailure { reason: format!("{address}: {error}"), advice });
                     !is_read && !error.is_unsent()
                 }
             };
             self.preferred.store((index + 1) % nodes.len(), Ordering::Relaxed);
-            if may_be_applied {
-                errors.push("the outcome is unknown: the request may have been applied".to_owned());
+            if failed.may_be_applied {
                 break;
             }
         }
-        unavailable.ok_or_else(|| anyhow!(errors.join("; ")))
+        unavailable.ok_or_else(|| failed.into())
     }
 
     /// Returns a hint to append to the message of `error`.
-    fn advice(&self, error: &HttpError) -> String {
+    fn advice(&self, error: &HttpError) -> Option<FailureAdvice> {
         let hint = match error {
             HttpError::Connect(_) | HttpError::Timeout(_) => {
-                return format!(" (check the address, or set another with {})", self.flag);
+                return Some(FailureAdvice::OtherAddress(self.flag));
             }
             HttpError::NotTls => "use http:// if the server does not have TLS enabled",
             // In TLS 1.3, the server rejects a client certificate only after the client has
@@ -109,8 +168,28 @@ impl ApiClient {
             | HttpError::InvalidProxy(_)
             | HttpError::Proxy { .. }
             | HttpError::Handshake(_)
-            | HttpError::TooLarge(_) => return String::new(),
+            | HttpError::TooLarge(_) => return None,
         };
-        format!(" ({hint})")
+        Some(FailureAdvice::Hint(hint))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outage_message_omits_only_address_advice() {
+        let failure = |reason: &str, advice| NodeFailure { reason: reason.to_owned(), advice };
+        let failures = vec![
+            failure("a:1: refused (os error 111)", Some(FailureAdvice::OtherAddress("--from"))),
+            failure("b:1: reset", Some(FailureAdvice::Hint("check the port"))),
+        ];
+        let failed = NoResponse { failures, may_be_applied: false };
+        let expected = "a:1: refused (os error 111); b:1: reset (check the port)";
+        assert_eq!(failed.without_address_advice(), expected);
+        assert!(
+            failed.to_string().contains("111) (check the address, or set another with --from);")
+        );
     }
 }

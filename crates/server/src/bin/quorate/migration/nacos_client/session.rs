@@ -1,6 +1,7 @@
 //! Sends requests to one cluster: logs in, renews expired tokens and retries with backoff.
 
 use std::cell::Cell;
+use std::error::Error;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -11,6 +12,7 @@ use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use super::{NacosApiError, form_body, without_query};
+use crate::client::failover::NoResponse;
 use crate::client::response::ErrorDetails;
 use crate::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
 
@@ -259,8 +261,11 @@ impl NacosSession {
     }
 
     fn unreachable(&self, error: &anyhow::Error) -> NacosApiError {
-        let reason = format!("{error:#}");
-        let reason = if self.is_established { without_address_advice(&reason) } else { reason };
+        let describe = |cause: &(dyn Error + 'static)| match cause.downcast_ref::<NoResponse>() {
+            Some(failed) if self.is_established => failed.without_address_advice(),
+            Some(_) | None => cause.to_string(),
+        };
+        let reason = error.chain().map(describe).collect::<Vec<_>>().join(": ");
         NacosApiError::Unreachable { server: self.server, reason }
     }
 }
@@ -274,15 +279,6 @@ fn effective_status(status: u16, code: Option<i64>) -> u16 {
         }
         Some(_) | None => status,
     }
-}
-
-/// Removes the advice to pass another address, which misleads during an outage of a known server.
-fn without_address_advice(reason: &str) -> String {
-    let parts = reason.split("; ").map(|part| match part.rsplit_once(" (") {
-        Some((error, advice)) if advice.contains("--from") || advice.contains("--server") => error,
-        Some(_) | None => part,
-    });
-    parts.collect::<Vec<_>>().join("; ")
 }
 
 /// Returns the message of an error response, or the start of its body.
@@ -310,13 +306,5 @@ mod tests {
         ] {
             assert_eq!(effective_status(status, code), expected, "{status} {code:?}");
         }
-    }
-
-    #[test]
-    fn outage_message_omits_address_advice() {
-        let reason =
-            "a:1: refused (os error 111) (set another with --from); b:1: reset (os error 104)";
-        let expected = "a:1: refused (os error 111); b:1: reset (os error 104)";
-        assert_eq!(without_address_advice(reason), expected);
     }
 }

@@ -6,8 +6,15 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::Serialize;
+
+/// Returns the whole milliseconds of a duration, or `u64::MAX` if there are more.
+#[must_use]
+pub fn to_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// A source of Unix time in milliseconds, which may jump. The caller supplies it, because this
 /// crate reads no clock.

@@ -13,10 +13,11 @@ use std::time::Duration;
 use quorate_core::content::Md5;
 use quorate_core::naming::Registry;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
+use quorate_core::time::to_millis;
 use tokio::time::{Instant, sleep};
 
 use super::grace::InstanceGrace;
-use super::orphan_exchange::{before, millis};
+use super::orphan_exchange::before;
 use super::orphan_merge::OrphanMerge;
 use super::sync::InstanceSync;
 use crate::node::identity::sync_directory_of;
@@ -119,7 +120,8 @@ fn write_cache(
     let orphaned_for: BTreeMap<SetId, Instant> =
         registry.peer_sets().into_iter().filter_map(|(set, since)| Some((set, since?))).collect();
     for delta in registry.parts() {
-        let orphaned_ms = orphaned_for.get(&delta.set).map_or(0, |since| millis(since.elapsed()));
+        let orphaned_ms =
+            orphaned_for.get(&delta.set).map_or(0, |since| to_millis(since.elapsed()));
         file.write_all(&orphaned_ms.to_le_bytes())?;
         let delta = delta.encode();
         file.write_all(&(delta.len() as u64).to_le_bytes())?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_core::naming::Registry;
 use quorate_core::naming::registry::node_records::{Delta, SetId};
+use quorate_core::time::to_millis;
 use tokio::time::Instant;
 
 use super::grace::InstanceGrace;
@@ -11,11 +12,6 @@ use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
 use super::orphan_merge::{OrphanMerge, is_later};
 use super::routes::SyncRoutes;
 use crate::types::NodeId;
-
-/// Returns the milliseconds of a duration, as the messages and the cache file hold them.
-pub(super) fn millis(duration: Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
-}
 
 /// Returns the time that lies `age_ms` before `now`, if the monotonic clock can represent it.
 pub(super) fn before(now: Instant, age_ms: u64) -> Option<Instant> {
@@ -50,15 +46,15 @@ impl OrphanExchange<'_> {
     /// Returns the response to [`SyncRequest::Orphans`].
     pub(super) fn describe(&self, is_settled: bool, was_paused: bool) -> OrphanedSets {
         let now = Instant::now();
-        let age_ms = |time: Instant| millis(now.saturating_duration_since(time));
+        let age_ms = |time: Instant| to_millis(now.saturating_duration_since(time));
         let known = self.registry.peer_sets().into_iter();
         OrphanedSets {
             own: self.registry.local_set(),
             is_settled,
             live: known.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect(),
             sets: known.filter_map(|(set, since)| Some((set, age_ms(since?)))).collect(),
-            retained_ms: Some(millis(self.grace.remaining_after_outage(now))),
-            outage_age_ms: self.grace.outage_age(now).map(millis),
+            retained_ms: Some(to_millis(self.grace.remaining_after_outage(now))),
+            outage_age_ms: self.grace.outage_age(now).map(to_millis),
             was_paused,
             current_age_ms: Some(self.grace.current_at().map_or(u64::MAX, age_ms)),
             restart_age_ms: self.grace.restarted_at().map(age_ms),

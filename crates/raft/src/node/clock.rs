@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::store::StateHeader;
-use quorate_core::time::{self, LogTime, MAX_SKEW_MS, MonotonicTime, Timestamp, WallClock};
+use quorate_core::time::{
+    self, LogTime, MAX_SKEW_MS, MonotonicTime, Timestamp, WallClock, to_millis,
+};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -49,10 +51,6 @@ struct WallClocks {
     others: BTreeMap<NodeId, (u64, Instant)>,
     /// Whether this node's wall clock is too far from the time that most members agree on.
     is_skewed: bool,
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl ClusterClock {
@@ -165,8 +163,9 @@ impl WallClocks {
     fn majority_time(&self, own: u64) -> u64 {
         let (last, at) = self.last;
         let now = Instant::now();
-        let expected = last.0.saturating_add(millis(now - at));
-        let others = self.others.values().map(|(date, at)| date.saturating_add(millis(now - *at)));
+        let expected = last.0.saturating_add(to_millis(now - at));
+        let others =
+            self.others.values().map(|(date, at)| date.saturating_add(to_millis(now - *at)));
         let date = choose_majority_time(own, others, expected);
         if date < EARLIEST_MS { date.max(expected) } else { date }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_core::command::{Command, TrimHistory};
 use quorate_core::model::history;
-use quorate_core::time::{LogTime, MAX_SKEW_MS};
+use quorate_core::time::{LogTime, MAX_SKEW_MS, to_millis};
 use tokio::time::Instant;
 
 use super::alarms::Alarms;
@@ -82,7 +82,7 @@ impl HistoryTrimmer {
             tokio::time::sleep(TRIM_INTERVAL).await;
             let date = self.replica.clock.date();
             let is_stable = detector.observe(date) >= MIN_STABLE_CLOCK.min(retention.max_age);
-            let max_age = u64::try_from(retention.max_age.as_millis()).unwrap_or(u64::MAX);
+            let max_age = to_millis(retention.max_age);
             let before = LogTime(if is_stable { date.0.saturating_sub(max_age) } else { 0 });
             let trim = TrimHistory { before, versions: retention.versions, limit: TRIM_BATCH };
             while self.leadership.is_leader() && self.trim_once(trim).await {}
@@ -127,8 +127,7 @@ impl ClockJumpDetector {
 
     /// Records the current date, and returns the time since the last jump.
     fn observe(&mut self, date: LogTime) -> Duration {
-        let elapsed_ms =
-            u64::try_from(self.last_observed.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let elapsed_ms = to_millis(self.last_observed.elapsed());
         let now = Instant::now();
         if self.last_date.0.saturating_add(elapsed_ms).abs_diff(date.0) > MAX_SKEW_MS {
             self.since = now;

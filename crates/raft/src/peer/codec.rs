@@ -7,6 +7,7 @@ use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::vote::RaftLeaderId;
+use quorate_core::time::to_millis;
 
 use super::generated;
 use crate::log::{ExhaustedResource, SpaceLevel};
@@ -91,7 +92,7 @@ pub(crate) fn append_to_wire(
         prev: prev_log_id.as_ref().map(log_id_to_wire),
         leader_commit: leader_commit.as_ref().map(log_id_to_wire),
         entries: entries.into_iter().map(entry_to_wire).collect(),
-        quorum_age_ms: u64::try_from(quorum_age.as_millis()).unwrap_or(u64::MAX),
+        quorum_age_ms: to_millis(quorum_age),
     }
 }
 

@@ -15,7 +15,7 @@ use quorate_core::model::kv::{
     split_lock_value,
 };
 use quorate_core::store::State;
-use quorate_core::time::{MonotonicTime, Revision};
+use quorate_core::time::{MonotonicTime, Revision, to_millis};
 use quorate_raft::node::Node;
 use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
@@ -116,7 +116,7 @@ fn stored_holder(entry: &KvEntry) -> String {
 }
 
 fn put_with_ttl(value: Bytes, ttl: Duration) -> Mutation {
-    let millis = u64::try_from(ttl.min(MAX_TTL).as_millis()).unwrap_or(u64::MAX);
+    let millis = to_millis(ttl.min(MAX_TTL));
     Mutation::Put { value, ttl_ms: Some(millis) }
 }
 
@@ -245,7 +245,7 @@ async fn sweep_once(node: &Node) -> bool {
 /// Returns the writes that remove locks that expired at least `EXPIRED_RETENTION` ago. A write
 /// fails if its lock has been acquired again.
 fn expired_removals(state: &State, now: MonotonicTime) -> Vec<KvOp> {
-    let long = u64::try_from(EXPIRED_RETENTION.as_millis()).unwrap_or(u64::MAX);
+    let long = to_millis(EXPIRED_RETENTION);
     let is_expired =
         |entry: &KvEntry| entry.expires.is_some_and(|it| it.0.saturating_add(long) <= now.0);
     let over = state.kv_entries_with_prefix(Table::Lock, "").filter(|(_, entry)| is_expired(entry));

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::time::WallClock;
+use quorate_core::time::{WallClock, to_millis};
 
 static CLUSTER_DATE: OnceLock<WallClock> = OnceLock::new();
 
@@ -29,5 +29,5 @@ pub fn unix_ms() -> u64 {
 /// Returns this host's Unix time in milliseconds, or 0 if its clock is set before 1970.
 pub(crate) fn system_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    to_millis(since)
 }

@@ -21,6 +21,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::naming::{ClientId, RegistryTime};
 use quorate_core::subscribe::Subscriber;
+use quorate_core::time::to_millis;
 use quorate_core::watch::{ClientMd5, ListenerId, Notification, WaiterId};
 use quorate_raft::node::Node;
 use tokio::sync::Notify;
@@ -266,7 +267,7 @@ impl Connection {
 
     /// Records activity from the client.
     pub(super) fn touch(&self) {
-        let now = u64::try_from(self.opened_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let now = to_millis(self.opened_at.elapsed());
         self.active_ms.fetch_max(now, Ordering::Relaxed);
     }
 
@@ -292,8 +293,8 @@ impl Connection {
     ) {
         let store = |stored: &AtomicU64, since: Option<Instant>| {
             let since = since.map_or(0, |since| {
-                let since = since.saturating_duration_since(self.opened_at).as_millis();
-                u64::try_from(since).unwrap_or(u64::MAX).max(1)
+                let since = since.saturating_duration_since(self.opened_at);
+                to_millis(since).max(1)
             });
             if stored.load(Ordering::Relaxed) != since {
                 stored.store(since, Ordering::Relaxed);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_core::command::Command;
 use quorate_core::model::kv::{AUTH_LEVEL, KvOp};
 use quorate_core::store::State;
+use quorate_core::time::to_millis;
 
 use super::transaction::{AccessChangeError, AccessTransaction, read_versioned};
 use crate::auth::ANONYMOUS_ROLE;
@@ -82,7 +83,7 @@ pub fn rotation_for_restore(state: &State) -> io::Result<Option<Command>> {
 /// Returns the write that makes `fresh` the current salt. The previous one is valid for `overlap`.
 fn rotation(state: &State, fresh: &str, overlap: Duration) -> KvOp {
     let now = clock::unix_ms();
-    let until_ms = now.saturating_add(u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX));
+    let until_ms = now.saturating_add(to_millis(overlap));
     let existing = read_versioned::<Salts>(state, &salts_key());
     let (Salts { current, mut older }, revision) =
         existing.map_or((Salts::default(), None), |(it, revision)| (it, Some(revision)));

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use quorate_core::command::Command;
 use quorate_core::model::kv::{KvKey, KvOp, Precondition};
 use quorate_core::store::State;
-use quorate_core::time::{MonotonicTime, Revision};
+use quorate_core::time::{MonotonicTime, Revision, to_millis};
 use quorate_raft::node::Node;
 use quorate_raft::node::status::Role;
 use tokio::time::{Instant, sleep};
@@ -74,8 +74,8 @@ fn remaining_ms(state: &State, key: &KvKey, now: MonotonicTime) -> u64 {
 /// Returns the lifetime in milliseconds for a [`Login`] record, which must outlive both the user's
 /// existing tokens and a token issued now.
 fn login_ttl_ms(state: &State, key: &KvKey, now: MonotonicTime, token_ttl: Duration) -> u64 {
-    let newest = token_ttl.saturating_add(MAX_CLOCK_SKEW).as_millis();
-    remaining_ms(state, key, now).max(u64::try_from(newest).unwrap_or(u64::MAX))
+    let newest = token_ttl.saturating_add(MAX_CLOCK_SKEW);
+    remaining_ms(state, key, now).max(to_millis(newest))
 }
 
 async fn write(node: &Node, writes: Vec<KvOp>, deadline: Instant) -> Result<(), OperationError> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_core::model::kv::{KvOp, Mutation, Table};
 use quorate_core::store::State;
+use quorate_core::time::to_millis;
 use quorate_raft::node::Node;
 
 use super::name_rules::check_name;
@@ -150,7 +151,7 @@ pub(crate) async fn set_password(
         Some(password) => (Some(credential(transaction.access, password).await?), None),
         None => (None, Some(NewToken::generate()?)),
     };
-    let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
+    let overlap_ms = to_millis(overlap);
     let cluster_time = transaction.node.monotonic_time();
     transaction
         .commit("user password", name, |state| {
@@ -308,7 +309,7 @@ pub(crate) async fn create_token(
         return invalid("token lifetime must be greater than zero and at most 366 days");
     }
     let token = NewToken::generate()?;
-    let lifetime_ms = lifetime.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let lifetime_ms = lifetime.map(to_millis);
     transaction
         .commit("token add", &format!("{} of {name}", token.id), |state| {
             if state.kv_entry(&user_key(name)).is_none() {

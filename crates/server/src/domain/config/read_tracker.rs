@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
-use quorate_core::time::Revision;
+use quorate_core::time::{Revision, to_millis};
 use tokio::time::Instant;
 
 use super::listeners::ListenerCounts;
@@ -49,7 +49,7 @@ impl ReadTracker {
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+        to_millis(self.started.elapsed())
     }
 
     /// Starts tracking the readers of these keys.
@@ -63,8 +63,7 @@ impl ReadTracker {
             let readers = readers.or_insert_with(|| Readers { until: now, seen: BTreeMap::new() });
             readers.until = now + MAX_TRACKING_TIME;
         }
-        let until =
-            self.now_ms().saturating_add(u64::try_from(MAX_TRACKING_TIME.as_millis()).unwrap_or(0));
+        let until = self.now_ms().saturating_add(to_millis(MAX_TRACKING_TIME));
         self.until_ms.fetch_max(until, Ordering::Relaxed);
     }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_core::naming::{ClientId, Instance, InstanceAddress, ServiceKey};
+use quorate_core::time::to_millis;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +83,7 @@ impl UnhealthyCause {
     }
 
     fn from_silence(silence: Duration) -> Self {
-        let silence_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
+        let silence_ms = to_millis(silence);
         let time = Some(clock::unix_ms().saturating_sub(silence_ms));
         Self { time, ..Self::new(UnhealthyReason::HeartbeatMissed) }
     }

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use quorate_core::model::label_expression::LabelExpression;
+use quorate_core::time::to_millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -162,7 +163,7 @@ fn parse_step(
     let manual = fields.get("manual").map_or(Some(false), Value::as_bool);
     Ok(RolloutStep {
         selector,
-        bake_ms: u64::try_from(bake.as_millis()).unwrap_or(u64::MAX),
+        bake_ms: to_millis(bake),
         manual: manual.ok_or_else(|| invalid(format!("{path}.manual"), "must be true or false"))?,
     })
 }

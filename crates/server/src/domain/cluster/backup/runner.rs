@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use quorate_core::model::kv::OPERATIONS_LEVEL;
 use quorate_core::store::State;
-use quorate_core::time::Revision;
+use quorate_core::time::{Revision, to_millis};
 use quorate_raft::admin::backup::{BackupError, OpenBackup};
 use quorate_raft::node::Node;
 use tokio::time::{Instant, sleep};
 
 use super::retention;
-use super::schedule::{self, millis};
+use super::schedule;
 use super::status::{self, BackupAttempt, BackupStatus, FailedBackup, VerifiedBackup};
 use crate::codec::hex_and_address::hex;
 use crate::platform::backup_storage::error::BackupStorageError;
@@ -189,7 +189,7 @@ impl BackupRunner<'_> {
             size_bytes: info.bytes,
             key_id: name.key_id.clone(),
             state_hash: hex(&state_hash),
-            duration_ms: millis(started.elapsed()),
+            duration_ms: to_millis(started.elapsed()),
         };
         Ok(Upload { storage, listing, name, backup })
     }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_core::time::to_millis;
 use quorate_raft::node::alarms::Alarm;
 
 use super::status::BackupStatus;
@@ -21,10 +22,6 @@ const STARTUP_GRACE: Duration = Duration::from_mins(5);
 /// Failures after which a destination that has never worked raises the alarm.
 const FAILURES_BEFORE_ALARM: u32 = 3;
 
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
 /// Returns the time at which the next attempt is due. It is at most `now` if one is due.
 pub(crate) fn next_run(status: &BackupStatus, settings: &BackupSettings, now: u64) -> u64 {
     let (since, delay) = match &status.last_failure {
@@ -39,7 +36,7 @@ pub(crate) fn next_run(status: &BackupStatus, settings: &BackupSettings, now: u6
     let is_due_now = status.is_requested
         || status.attempt.destination != settings.location.url("")
         || since > now.saturating_add(MAX_CLOCK_SKEW_MS);
-    if is_due_now { now } else { since.saturating_add(millis(delay)) }
+    if is_due_now { now } else { since.saturating_add(to_millis(delay)) }
 }
 
 /// Returns the alarm if no backup has succeeded for two intervals. `uptime` is that of this node.
@@ -57,7 +54,7 @@ pub(super) fn alarm(
     let condition = match &status.last_success {
         Some(last) => {
             let has_had_time = keeps_failing || uptime >= limit.min(STARTUP_GRACE);
-            let is_overdue = has_had_time && now.saturating_sub(last.time) > millis(limit);
+            let is_overdue = has_had_time && now.saturating_sub(last.time) > to_millis(limit);
             is_overdue.then(|| format!("the last one succeeded at {}", date::iso8601(last.time)))?
         }
         None => (keeps_failing || uptime > limit).then(|| "none has succeeded yet".to_owned())?,

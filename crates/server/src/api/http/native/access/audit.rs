@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
+use quorate_core::time::to_millis;
 
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
@@ -47,7 +48,7 @@ fn parse_query(query: &str, path: &str) -> NativeResult<AuditQuery> {
         Some(text) => duration(&text).map_err(|reason| invalid("since", &format!("{reason:#}")))?,
         None => DAY,
     };
-    let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+    let since_ms = to_millis(since);
     let until_ms = text("until")?.map(|text| text.parse()).transpose();
     let outcome = text("outcome")?.map(|text| serde_json::from_value(text.into())).transpose();
     let filter = AuditFilter {

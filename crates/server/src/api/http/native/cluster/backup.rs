@@ -2,6 +2,7 @@
 
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
+use quorate_core::time::to_millis;
 use quorate_raft::admin::backup::{Backup, BackupError, MAX_CHUNK_BYTES};
 
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
@@ -13,7 +14,6 @@ use crate::api::http::response::{
 use crate::api::native_types::cluster::{BackupInfo, BackupStaleness};
 use crate::codec::boolean;
 use crate::codec::form::{Form, FormParams};
-use crate::domain::cluster::backup::schedule::millis;
 use crate::domain::cluster::health;
 use crate::platform::clock;
 
@@ -57,7 +57,7 @@ pub(crate) async fn begin(request: NativeRequest) -> NativeResult<Json<BackupInf
     let stale = is_stale.then(|| {
         let age = app.node.leader_contact_age();
         BackupStaleness {
-            last_leader_contact_at: age.map(|age| clock::unix_ms().saturating_sub(millis(age))),
+            last_leader_contact_at: age.map(|age| clock::unix_ms().saturating_sub(to_millis(age))),
             last_entry_at: health::last_entry_time(&app.node),
         }
     });

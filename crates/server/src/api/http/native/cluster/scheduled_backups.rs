@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
+use quorate_core::time::to_millis;
 use quorate_raft::node::alarms::AlarmKind;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -55,7 +56,7 @@ pub(crate) async fn report(request: NativeRequest) -> NativeResult<Json<BackupRe
     let report = BackupReport {
         enabled: true,
         destination: Some(settings.location.url("")),
-        interval_ms: Some(schedule::millis(settings.interval)),
+        interval_ms: Some(to_millis(settings.interval)),
         keep: Some(settings.keep),
         keep_daily: Some(settings.keep_daily),
         next_run_at: Some(schedule::next_run(&status, settings, clock::unix_ms())),

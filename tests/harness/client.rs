@@ -403,7 +403,7 @@ impl Client {
             request = request.header("Host", self.address().to_string());
         }
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let sent: Bytes = form.into();
         let request = request.body(Full::new(sent.clone())).expect("a valid request");

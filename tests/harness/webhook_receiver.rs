@@ -82,7 +82,8 @@ async fn respond(
     let (parts, body) = request.into_parts();
     let body = String::from_utf8(body.collect().await?.to_bytes().to_vec()).expect("UTF-8");
     let headers = parts.headers.iter();
-    let headers = headers.map(|(name, it)| (name.to_string(), it.to_str().unwrap().to_owned()));
+    let headers = headers
+        .map(|(name, it)| (name.to_string(), String::from_utf8_lossy(it.as_bytes()).into_owned()));
     let mode = state.lock().unwrap().mode.clone();
     let is_accepted = matches!(mode, ReceiverMode::Status(200..300));
     let (time, uri) = (Instant::now(), parts.uri.to_string());

@@ -40,8 +40,8 @@ async fn endpoint_sends_hidden_headers_and_keeps_token_behind_masked_url() {
     assert_eq!(request.headers["x-api-key"], "private-key");
     operator.assert_hidden(&["private-token", "private-tenant", "private-key"]).await;
 
-    set("token=***", " --header X-Api-Key:next-key").await.expect_success();
-    assert_eq!(send().await.headers["x-api-key"], "next-key");
+    set("token=***", " --header X-Api-Key:密钥").await.expect_success();
+    assert_eq!(send().await.headers["x-api-key"], "密钥", "a value can be any UTF-8 text");
 
     set("token=***", "").await.expect_success();
     assert_eq!(operator.get("endpoints/hook").await["headerNames"], json!([]));

@@ -138,7 +138,8 @@ impl HttpClient {
         let proxy = self.proxies.select(&url)?;
         let mut request = self.inner.request(method, url).timeout(timeout).body(body);
         for (name, value) in headers {
-            request = request.header(name, value);
+            // As a string, the value could not have non-ASCII characters.
+            request = request.header(name, value.as_bytes());
         }
         match request.send().await {
             Ok(inner) => Ok(HttpResponse { inner, timeout }),

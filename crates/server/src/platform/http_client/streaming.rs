@@ -25,7 +25,7 @@ impl HttpClient {
         let body = reqwest::Body::wrap(StreamBody::new(chunks.map_ok(Frame::data)));
         let mut request = self.inner.request(method, url).timeout(timeout).body(body);
         for (name, value) in headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         match request.send().await {
             Ok(inner) => Ok(HttpResponse { inner, timeout }),

@@ -155,7 +155,7 @@ fn parse_authorization(header: &str) -> Result<&str, IntegrationError> {
     let header = named.map_or(header, |(_, value)| value.trim());
     let is_valid = !header.trim().is_empty()
         && header.len() <= MAX_AUTHORIZATION_BYTES
-        && HeaderValue::from_str(header).is_ok();
+        && HeaderValue::from_bytes(header.as_bytes()).is_ok();
     let reason = "expected one line of 1 to 8192 bytes, such as \"Bearer TOKEN\"";
     if is_valid {
         Ok(header)

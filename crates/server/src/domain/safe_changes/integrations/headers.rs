@@ -53,7 +53,9 @@ pub(super) fn parse_headers(
                  connection or the body are reserved",
             );
         }
-        if !(1..=MAX_VALUE_BYTES).contains(&value.len()) || HeaderValue::from_str(value).is_err() {
+        if !(1..=MAX_VALUE_BYTES).contains(&value.len())
+            || HeaderValue::from_bytes(value.as_bytes()).is_err()
+        {
             return invalid("expected each value to be one line of 1 to 2048 bytes");
         }
         if parsed.insert(name, value).is_some() {

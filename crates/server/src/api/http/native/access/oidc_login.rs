@@ -104,7 +104,8 @@ pub(crate) async fn end(request: NativeRequest) -> NativeResult<Response> {
 /// redirecting it to the console's shared login page. Returns `None` for any other request.
 pub(crate) fn redirect_callback(app: &App, path: &str, query: &str) -> Option<Response> {
     let query = Some(query).filter(|query| !query.is_empty())?;
-    let next = HeaderValue::try_from(app.auth.shared_redirect_uri(path, query)?).ok()?;
+    let next =
+        HeaderValue::try_from(app.auth.shared_redirect_uri(path, query)?.into_bytes()).ok()?;
     let mut response = respond(StatusCode::FOUND, &TEXT, "");
     let headers = response.headers_mut();
     headers.insert(LOCATION, next);

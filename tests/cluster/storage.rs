@@ -10,6 +10,7 @@ mod fd_exhaustion;
 mod file_modes;
 mod kept_stores;
 mod log_repair;
+mod lost_files;
 mod memory_limit;
 #[cfg(target_os = "linux")]
 mod preallocation;

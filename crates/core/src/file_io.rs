@@ -1,4 +1,4 @@
-//! File I/O helpers: retrying opens, detecting an empty volume, and positional reads.
+//! File I/O helpers: retrying opens, detecting an empty volume or a missing file, and positional reads.
 //!
 //! File descriptor exhaustion is temporary, like a full disk. It must not stop a node or cause a
 //! file to be discarded.
@@ -7,7 +7,7 @@ pub mod slow_delete;
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
@@ -33,6 +33,29 @@ pub fn is_empty_dir(dir: &Path) -> io::Result<bool> {
         }
     }
     Ok(true)
+}
+
+/// Returns whether `path` still names the open `file`, or `None` if an error leaves that unknown.
+#[must_use]
+pub fn is_at_path(file: &File, path: &Path) -> Option<bool> {
+    match (fs::metadata(path), file.metadata()) {
+        (Ok(named), Ok(open)) => Some(named.dev() == open.dev() && named.ino() == open.ino()),
+        (Err(error), _) if error.kind() == io::ErrorKind::NotFound => Some(false),
+        (Err(_), Ok(open)) if open.nlink() == 0 => Some(false),
+        (Err(_), _) | (_, Err(_)) => None,
+    }
+}
+
+/// Creates a directory unless it exists. Fails if its parent is missing, so that a running node does
+/// not recreate a data directory that was deleted or moved.
+///
+/// # Errors
+/// Returns any other I/O error.
+pub fn create_subdir(dir: &Path) -> io::Result<()> {
+    match fs::create_dir(dir) {
+        Err(_) if dir.is_dir() => Ok(()),
+        created => created,
+    }
 }
 
 /// Returns whether `error` means that the process or the system has too many open files.
@@ -123,6 +146,31 @@ pub fn read_into(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usiz
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_is_missing_only_if_deleted_moved_or_replaced() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = temp_dir.path().join("dir");
+        let moved = temp_dir.path().join("moved");
+        let path = dir.join("file");
+        fs::create_dir(&dir).unwrap();
+        let file = File::create(&path).unwrap();
+        assert_eq!(is_at_path(&file, &path), Some(true));
+        fs::rename(&dir, &moved).unwrap();
+        assert_eq!(is_at_path(&file, &path), Some(false));
+        // A link to itself gives `ELOOP`, which root gets too, unlike `EACCES`.
+        std::os::unix::fs::symlink(&dir, &dir).unwrap();
+        assert_eq!(is_at_path(&file, &path), None);
+        fs::remove_file(&dir).unwrap();
+        std::os::unix::fs::symlink(&moved, &dir).unwrap();
+        assert_eq!(is_at_path(&file, &path), Some(true));
+        fs::remove_file(&path).unwrap();
+        fs::write(&path, "").unwrap();
+        assert_eq!(is_at_path(&file, &path), Some(false));
+        fs::remove_file(&dir).unwrap();
+        fs::write(&dir, "").unwrap();
+        assert_eq!(is_at_path(&file, &path), Some(false));
+    }
 
     #[test]
     fn open_retries_only_on_fd_exhaustion() {

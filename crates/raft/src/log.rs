@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use quorate_core::encryption::Keys;
+use quorate_core::file_io;
 
 mod corruption;
 pub(crate) mod damage;
@@ -239,6 +240,33 @@ impl LogHandle {
         self.shared.latency.lock().busy_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    /// Returns the path of the current segment while the writer waits for that file to return. The
+    /// wait counts toward [`Self::busy_for`].
+    pub(crate) fn missing_segment(&self) -> Option<PathBuf> {
+        self.shared.latency.lock().missing_segment.clone()
+    }
+
+    /// Returns whether the current segment is missing, even if the writer has not noticed it yet. The
+    /// data directory may then be another node's, so nothing should be written there.
+    pub(crate) async fn is_missing(&self) -> bool {
+        if self.shared.host.is_simulated() {
+            return false;
+        }
+        let shared = Arc::clone(&self.shared);
+        let check = move || {
+            let newest = || {
+                let state = shared.state.lock();
+                state.newest_segment().map(|it| (Arc::clone(&it.file), it.path.clone()))
+            };
+            let Some((file, path)) = newest() else { return false };
+            // A segment that is no longer the newest may have been purged.
+            file_io::is_at_path(&file, &path) == Some(false)
+                && newest().is_some_and(|(_, newest_path)| newest_path == path)
+        };
+        self.missing_segment().is_some()
+            || self.shared.host.run_blocking(check).await.unwrap_or(false)
+    }
+
     /// Returns the duration of the last fsync.
     pub(crate) fn last_fsync(&self) -> Duration {
         self.shared.latency.lock().last_fsync
@@ -377,6 +405,7 @@ fn open_on(
         next_index,
         last,
         batch: WriteBatch::default(),
+        checked_at: tokio::time::Instant::now(),
     };
     let thread = host
         .spawn_thread("raft-log", writer.run(is_sealed))

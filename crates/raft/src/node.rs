@@ -11,7 +11,7 @@
 //! - `catch_up`, `staleness`, `stopped_peers`, `serving`: when the node starts to serve, when it is
 //!   current, and when clients must leave.
 //! - `state_machine`, `clock`: the apply path and the cluster time.
-//! - `compaction`, [`history_retention`]: background maintenance.
+//! - `compaction`, [`history_retention`], `identity_watch`: background maintenance.
 //! - [`status`], [`alarms`], `metrics`, [`connection_limit`]: reports and the connection limit.
 
 pub mod alarms;
@@ -27,6 +27,7 @@ mod feature_level_operations;
 pub mod history_retention;
 pub mod identity;
 pub(crate) mod identity_store;
+mod identity_watch;
 mod metrics;
 mod notifications;
 mod operations;

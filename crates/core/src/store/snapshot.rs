@@ -36,10 +36,11 @@ use crate::time::Revision;
 
 pub use corruption::SnapshotCorruption;
 pub use read::{
-    fuzz_block, read, read_header, read_with_keys, verify, verify_checksums, verify_with_keys,
+    fuzz_block, read, read_header, read_with_keys, verify, verify_checksums, verify_stream,
+    verify_with_keys,
 };
 pub use reuse::{HistoryBlocks, PreviousSnapshot};
-pub use write::{finish_rename, write, write_reusing, write_with_keys};
+pub use write::{finish_rename, write, write_reusing, write_stream, write_with_keys};
 
 const MAGIC: [u8; 8] = *b"QRTSNAP1";
 const END_MAGIC: [u8; 8] = *b"QRTSNEND";

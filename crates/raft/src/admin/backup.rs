@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::file_io::{read_range, slow_delete};
+use quorate_core::file_io::{create_subdir, read_range, slow_delete};
 use quorate_core::store::snapshot::{self, SnapshotFileInfo};
 
 use crate::host::Host;
@@ -16,7 +16,7 @@ use crate::snapshot::SnapshotDir;
 use crate::types::LogId;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
-const MAX_BACKUPS: usize = 2;
+pub(super) const MAX_BACKUPS: usize = 2;
 const SUFFIX: &str = "snap";
 /// Maximum size of one downloaded chunk.
 pub const MAX_CHUNK_BYTES: usize = 8 << 20;
@@ -149,7 +149,7 @@ impl BackupDir {
         let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;
         let path = current.snapshot.path();
         let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
-        fs::create_dir_all(&self.path)?;
+        create_subdir(&self.path)?;
         let backup_path = self.path.join(format!("{name}.{SUFFIX}"));
         match fs::hard_link(path, &backup_path) {
             Err(_) if is_same_file(path, &backup_path) => {}

@@ -135,7 +135,7 @@ impl Rewriter {
             self.progress =
                 RewriteProgress { target, phase: RewritePhase::Waiting, ..self.progress.clone() };
         }
-        if Instant::now() >= self.next_step {
+        if Instant::now() >= self.next_step && !self.log.is_missing().await {
             self.progress.error = None;
             if let Err(error) = self.step().await {
                 tracing::warn!(%error, "failed to rewrite files with the active encryption key; retrying");

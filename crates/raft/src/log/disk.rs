@@ -8,6 +8,7 @@ use std::sync::Arc;
 #[cfg(test)]
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use quorate_core::file_io;
 
 use crate::host::Host;
@@ -17,7 +18,7 @@ use crate::host::Host;
 pub(super) struct LogDisk {
     pub(super) host: Host,
     /// The log's directory, held open so that syncing it needs no new file descriptor.
-    dir: Option<Arc<File>>,
+    dir: Arc<Mutex<Option<Arc<File>>>>,
     #[cfg(test)]
     pub(super) faults: Arc<Faults>,
 }
@@ -45,8 +46,34 @@ impl LogDisk {
     /// # Errors
     /// Returns the file system's error.
     pub(super) fn with_open_dir(mut self, dir: &Path) -> io::Result<Self> {
-        self.dir = Some(Arc::new(file_io::retry_on_fd_exhaustion(|| File::open(dir))?));
+        let open_dir = file_io::retry_on_fd_exhaustion(|| File::open(dir))?;
+        self.dir = Arc::new(Mutex::new(Some(Arc::new(open_dir))));
         Ok(self)
+    }
+
+    fn open_dir(&self) -> Option<Arc<File>> {
+        self.dir.lock().clone()
+    }
+
+    /// Uses the directory that is now at `dir`, if the open `segment` was moved into it. Blocking.
+    pub(super) fn follow_segment(&self, dir: &Path, segment: &File, path: &Path) {
+        // The caller checks the result with `is_dir_missing`, and retries.
+        if let Ok(new_dir) = File::open(dir)
+            && file_io::is_at_path(segment, path) == Some(true)
+            && new_dir.sync_all().is_ok()
+        {
+            *self.dir.lock() = Some(Arc::new(new_dir));
+        }
+    }
+
+    /// Returns whether the open `file` was deleted, moved or replaced. Blocking.
+    pub(super) fn is_missing(&self, file: &File, path: &Path) -> bool {
+        !self.host.is_simulated() && file_io::is_at_path(file, path) == Some(false)
+    }
+
+    /// Returns whether the log's directory, `dir`, was deleted, moved or replaced. Blocking.
+    pub(super) fn is_dir_missing(&self, dir: &Path) -> bool {
+        self.open_dir().is_some_and(|open_dir| self.is_missing(&open_dir, dir))
     }
 
     /// Writes all of `bytes` at `offset`.
@@ -87,7 +114,7 @@ impl LogDisk {
     /// Fsyncs the log's directory, `dir`, so that created, renamed and removed files are durable.
     pub(super) async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.host.sync_delay().await;
-        match &self.dir {
+        match self.open_dir() {
             Some(open_dir) if !self.host.is_simulated() => open_dir.sync_all(),
             Some(_) | None => self.host.sync_dir(dir),
         }

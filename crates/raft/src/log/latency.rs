@@ -1,5 +1,6 @@
 //! Measures how long the log waits for its disk.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,6 +14,8 @@ const MAX_ELECTION_STEP: Duration = Duration::from_secs(5);
 pub(super) struct DiskLatency {
     /// The time at which the writer started its current batch, or finished an fsync within it.
     pub(super) busy_since: Option<Instant>,
+    /// The path of the current segment, while the writer waits for that file to return.
+    pub(super) missing_segment: Option<PathBuf>,
     pub(super) last_fsync: Duration,
     /// The time until which other nodes may still be saving this node's last vote.
     pub(super) election_ends: Option<Instant>,

@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -101,6 +102,12 @@ impl Preallocator {
         }
     }
 
+    /// Requests a new file instead of one from [`Self::take`] that is no longer at its path.
+    pub(super) fn replace(&self, missing: &PreallocatedFile) {
+        self.state.metrics.disk_bytes.dec_by(i64::try_from(missing.bytes).unwrap_or(i64::MAX));
+        self.request(missing.sequence);
+    }
+
     /// Queues segments for deletion, oldest first. Their purge must already be durable.
     pub(super) fn delete_later(&self, segments: Vec<Arc<Segment>>) {
         self.state.work.lock().to_delete.extend(segments);
@@ -113,14 +120,15 @@ impl Preallocator {
     }
 
     /// Waits for the preallocated file from the last `request` call. On a full disk, keeps waiting only
-    /// while `should_continue` returns true.
+    /// while `should_continue` returns true. Returns `None` if the log's directory is missing. The
+    /// request then stays in effect.
     ///
     /// # Errors
     /// [`LogError::Io`], or [`LogError::Stopped`] if the wait was abandoned.
     pub(super) async fn take(
         &self,
         should_continue: impl Fn() -> bool + Send,
-    ) -> Result<PreallocatedFile, LogError> {
+    ) -> Result<Option<PreallocatedFile>, LogError> {
         let check = |work: &mut PreallocatorQueue| {
             if let Some((path, op, source)) = work.failed.take() {
                 return Some(Err(LogError::Io { path, op, source }));
@@ -137,11 +145,11 @@ impl Preallocator {
         self.state.awaited.store(true, Ordering::Relaxed);
         loop {
             // Wake periodically, because stopping the log does not notify this condition variable.
-            if let Some(taken) =
-                self.state.changed.wait(&self.state.work, Some(DISK_FULL_RETRY_DELAY), check).await
-            {
+            let taken =
+                self.state.changed.wait(&self.state.work, Some(DISK_FULL_RETRY_DELAY), check).await;
+            if taken.is_some() || self.state.disk.is_dir_missing(&self.state.dir) {
                 self.state.awaited.store(false, Ordering::Relaxed);
-                return taken;
+                return taken.transpose();
             }
         }
     }
@@ -170,16 +178,29 @@ enum PreallocatorTask {
     Stop,
 }
 
+/// The result of unlinking a purged segment.
+#[derive(PartialEq, Eq)]
+enum Removal {
+    Deleted,
+    /// Another process has deleted or moved the file, so its content must stay as it is.
+    AlreadyGone,
+    /// The log stopped while its directory was missing.
+    Abandoned,
+}
+
 impl PreallocatorState {
     async fn run(&self) {
         loop {
             match self.changed.wait(&self.work, None, |work| self.next(work)).await {
-                Some(PreallocatorTask::Delete(to_delete)) => {
-                    if let Err(failure) = self.delete(to_delete).await {
-                        self.work.lock().failed = Some(failure);
-                    }
-                }
+                Some(PreallocatorTask::Delete(to_delete)) => match self.delete(to_delete).await {
+                    Ok(ControlFlow::Continue(())) => {}
+                    Ok(ControlFlow::Break(())) => return,
+                    Err(failure) => self.work.lock().failed = Some(failure),
+                },
                 Some(PreallocatorTask::Prepare(sequence)) => {
+                    if !self.await_dir().await {
+                        return;
+                    }
                     let preallocated = self.prepare(sequence);
                     self.handle_result(preallocated).await;
                 }
@@ -190,6 +211,24 @@ impl PreallocatorState {
                 Some(PreallocatorTask::Stop) | None => return,
             }
         }
+    }
+
+    /// Waits while the log's directory is missing, because its path may lead to another log. Returns
+    /// false if the log stops first.
+    async fn await_dir(&self) -> bool {
+        while self.disk.is_dir_missing(&self.dir) {
+            if self.wait_before_retry().await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Pauses, and returns whether the log is stopping.
+    async fn wait_before_retry(&self) -> bool {
+        let is_stopping =
+            |_: &mut PreallocatorQueue| self.stopping.load(Ordering::Relaxed).then_some(());
+        self.changed.wait(&self.work, Some(DISK_FULL_RETRY_DELAY), is_stopping).await.is_some()
     }
 
     fn next(&self, work: &mut PreallocatorQueue) -> Option<PreallocatorTask> {
@@ -259,6 +298,10 @@ impl PreallocatorState {
                 self.changed.wait(&self.work, Some(DISK_FULL_RETRY_DELAY), should_wake).await;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            // The directory has just disappeared. The request stays, and waits for its return.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.wait_before_retry().await;
+            }
             Err(error) => {
                 // End any shortage, because nothing retries after this error. The log would
                 // otherwise reject entries forever, and the writer would never reach the error.
@@ -271,15 +314,32 @@ impl PreallocatorState {
         self.changed.notify_all();
     }
 
+    /// Unlinks a purged segment. Waits if the directory is missing, because skipping the file would
+    /// leave a gap in the segment numbers.
+    async fn remove(&self, segment: &Segment) -> io::Result<Removal> {
+        while self.await_dir().await {
+            match self.disk.host.remove(&segment.path) {
+                Ok(()) => return Ok(Removal::Deleted),
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Err(_) if self.disk.is_dir_missing(&self.dir) || segment.path.exists() => {}
+                Err(_) => return Ok(Removal::AlreadyGone),
+            }
+        }
+        Ok(Removal::Abandoned)
+    }
+
     async fn delete(
         &self,
         to_delete: Vec<Arc<Segment>>,
-    ) -> Result<(), (PathBuf, &'static str, io::Error)> {
+    ) -> Result<ControlFlow<()>, (PathBuf, &'static str, io::Error)> {
         for segment in to_delete {
             let path = segment.path.clone();
             let wrap = |e| (path.clone(), "delete the purged segment", e);
             let bytes = segment.file.metadata().map_err(wrap)?.len();
-            self.disk.host.remove(&path).map_err(wrap)?;
+            let removal = self.remove(&segment).await.map_err(wrap)?;
+            if removal == Removal::Abandoned {
+                return Ok(ControlFlow::Break(()));
+            }
             failpoint::point("log-purge-deleted");
             // Sync each deletion, so that a crash never leaves a gap in the segment numbers.
             self.disk.sync_dir(&self.dir).await.map_err(wrap)?;
@@ -292,7 +352,8 @@ impl PreallocatorState {
                 let is_awaited = self.awaited.load(Ordering::Relaxed);
                 if is_awaited { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
             };
-            if let Some(segment) = Arc::into_inner(segment)
+            if removal == Removal::Deleted
+                && let Some(segment) = Arc::into_inner(segment)
                 && let Err(error) =
                     slow_delete::truncate_in_steps(&segment.file, bytes, &mut throttle)
             {
@@ -300,7 +361,7 @@ impl PreallocatorState {
             }
             self.pause();
         }
-        Ok(())
+        Ok(ControlFlow::Continue(()))
     }
 }
 
@@ -318,9 +379,11 @@ mod tests {
         assert_eq!(gauges.space(), SpaceLevel::Exhausted);
 
         let temp_dir = tempfile::tempdir().unwrap();
-        let (missing, disk) = (temp_dir.path().join("missing"), LogDisk::on(&Host::default()));
+        let not_a_dir = temp_dir.path().join("file");
+        std::fs::write(&not_a_dir, "").unwrap();
+        let disk = LogDisk::on(&Host::default());
         let preallocator =
-            Preallocator::start(&missing, 4096, disk, Arc::clone(&gauges), LogMetrics::default())
+            Preallocator::start(&not_a_dir, 4096, disk, Arc::clone(&gauges), LogMetrics::default())
                 .unwrap();
         preallocator.request(2);
         assert!(matches!(preallocator.take(|| true).await, Err(LogError::Io { .. })));

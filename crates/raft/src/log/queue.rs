@@ -84,8 +84,12 @@ impl LogQueue {
     }
 
     /// Moves queued operations to `into` until their total size reaches the queue's capacity. Waits
-    /// if there are none. Returns `None` when the queue is stopped and empty.
-    pub(super) async fn drain(&self, into: &mut VecDeque<LogOperation>) -> Option<()> {
+    /// for at most `max_wait` if there are none. Returns `None` when the queue is stopped and empty.
+    pub(super) async fn drain(
+        &self,
+        into: &mut VecDeque<LogOperation>,
+        max_wait: Option<Duration>,
+    ) -> Option<()> {
         let take = |queued: &mut QueuedOperations| {
             if queued.must_wait() {
                 return None;
@@ -99,7 +103,9 @@ impl LogQueue {
             }
             Some(taken)
         };
-        let taken = self.changed.wait(&self.queued, None, take).await?;
+        let Some(taken) = self.changed.wait(&self.queued, max_wait, take).await else {
+            return Some(());
+        };
         if taken == 0 {
             return None;
         }

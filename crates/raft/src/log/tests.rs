@@ -18,6 +18,7 @@ use crate::types::{Entry, Record, TypeConfig};
 mod crash;
 mod encryption;
 mod golden;
+mod missing_files;
 mod model;
 mod openraft_suite;
 

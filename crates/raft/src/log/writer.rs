@@ -1,6 +1,8 @@
 //! The writer thread, which owns the newest segment. For each batch, it drains the queue, writes
 //! once, fsyncs at most once, and notifies the waiters.
 
+mod missing_segment;
+mod rollover;
 mod watermark_updates;
 
 use std::collections::VecDeque;
@@ -53,6 +55,8 @@ pub(super) struct LogWriter {
     /// The log's last ID after the records that have been encoded.
     pub(super) last: Option<LogId>,
     pub(super) batch: WriteBatch,
+    /// The time at which the segment's path was last checked.
+    pub(super) checked_at: Instant,
 }
 
 /// The state, such as the vote and the last purged log ID, that is written again at the start of
@@ -106,12 +110,12 @@ impl LogWriter {
             return self.fail(error).await;
         }
         let shared = Arc::clone(&self.shared);
-        while shared.queue.drain(&mut self.batch.operations).await.is_some() {
-            let operations = self.batch.operations.len();
-            shared
-                .metrics
-                .batch_operations
-                .observe(f64::from(u32::try_from(operations).unwrap_or(u32::MAX)));
+        let max_wait = self.check_interval();
+        while shared.queue.drain(&mut self.batch.operations, max_wait).await.is_some() {
+            let operations = u32::try_from(self.batch.operations.len()).unwrap_or(u32::MAX);
+            if operations > 0 {
+                shared.metrics.batch_operations.observe(f64::from(operations));
+            }
             shared.latency.lock().busy_since = Some(Instant::now());
             // Catch a panic and fail the pending operations, or Raft would wait for them forever.
             let outcome = AssertUnwindSafe(self.process()).catch_unwind().await;
@@ -127,8 +131,8 @@ impl LogWriter {
     async fn begin(&mut self, is_sealed: bool) -> Result<(), LogError> {
         self.preallocator.request(self.segment.header.sequence + 1);
         if is_sealed {
-            let preallocated = self.preallocator.take(|| !self.shared.queue.is_stopping()).await?;
-            self.install(&preallocated).await?;
+            let preallocated = self.next_file().await?;
+            self.continue_in(preallocated).await?;
         } else if self.next_index == 0 && self.has_outdated_key() {
             // An empty node was given a key file. Switch before the first entry arrives.
             self.roll().await?;
@@ -169,6 +173,7 @@ impl LogWriter {
             failpoint::point("log-purge-recorded");
         }
         self.preallocator.delete_later(emptied);
+        self.check_segment_if_due().await?;
         self.finish();
         Ok(())
     }
@@ -312,21 +317,6 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Ends the current segment with a seal record, and continues in the next one.
-    async fn roll(&mut self) -> Result<(), LogError> {
-        self.write().await?;
-        // Get the next file before writing the seal, so that the current segment is not sealed
-        // while the disk has no space for another.
-        let preallocated = self.preallocator.take(|| !self.shared.queue.is_stopping()).await?;
-        let synced = self.offset_to_u32(self.synced)?;
-        let seal = PendingRecord::control(RecordKind::Seal, None);
-        seal.encode_into(&mut self.batch.buffer, self.segment.seed, synced);
-        self.write().await?;
-        self.sync().await?;
-        failpoint::point("log-roll-sealed");
-        self.install(&preallocated).await
-    }
-
     async fn install(&mut self, preallocated: &PreallocatedFile) -> Result<(), LogError> {
         let PreparedSegment { segment, bytes } = PreparedSegment::new(
             &self.disk,
@@ -402,7 +392,7 @@ impl LogWriter {
         let error = Arc::new(error);
         self.shared.state.lock().failed = Some(Arc::clone(&error));
         self.shared.queue.stop();
-        while self.shared.queue.drain(&mut self.batch.operations).await.is_some() {}
+        while self.shared.queue.drain(&mut self.batch.operations, None).await.is_some() {}
         for operation in self.batch.operations.drain(..) {
             match operation {
                 LogOperation::Append(_, done) => self.batch.callbacks.push(Callback::Append(done)),

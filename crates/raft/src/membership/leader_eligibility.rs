@@ -5,6 +5,7 @@
 //! node starts an election only if no other node does. A write is rejected for lack of space only
 //! when a majority has none, and then immediately.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,18 @@ const DISK_STALL_THRESHOLD: Duration = Duration::from_secs(2);
 /// Checks without a call from any peer after which a leader counts as unreachable (6 s). Peers
 /// normally call every second. Counting checks keeps a pause of this process from using up the time.
 const UNREACHABLE_CHECKS: u32 = 30;
+
+fn missing_log_alarm(segment: &Path) -> Alarm {
+    let condition = format!(
+        "Raft log missing: {} was deleted, moved or replaced, so this node stores no more writes. \
+         Do not restart it, because its memory may hold the only copy of the data",
+        segment.display()
+    );
+    let remedy = "if the directory was moved, move it back. Otherwise, save the data with `quorate \
+         backup --stale FILE --server URL`. Then replace this node if a majority of the voters is \
+         intact, or else restore the newest backup";
+    Alarm::new(condition, remedy)
+}
 
 /// The task that decides whether this node is fit to lead.
 pub(crate) struct EligibilityMonitor {
@@ -111,11 +124,14 @@ impl EligibilityMonitor {
             let space = self.log.space();
             // A writer that is waiting for free space also looks busy. Report that as a full disk,
             // not as a stall.
-            let is_stalled =
-                space != SpaceLevel::Exhausted && self.log.busy_for() >= DISK_STALL_THRESHOLD;
+            let missing = self.log.missing_segment();
+            let is_stalled = missing.is_some()
+                || space != SpaceLevel::Exhausted && self.log.busy_for() >= DISK_STALL_THRESHOLD;
             let space = if is_stalled { SpaceLevel::Exhausted } else { space };
             let is_eligible = space == SpaceLevel::Enough;
-            let alarm = (!is_eligible).then(|| self.disk_alarm(is_stalled));
+            let alarm = missing.as_deref().map(missing_log_alarm);
+            self.alarms.set(AlarmKind::LogMissing, alarm, Duration::ZERO);
+            let alarm = (!is_eligible && missing.is_none()).then(|| self.disk_alarm(is_stalled));
             self.alarms.set(AlarmKind::Disk, alarm, Duration::ZERO);
             let is_due = is_eligible || self.leadership.contact().elapsed() > election_delay;
             let may_campaign = self.fence.may_campaign() && self.handshakes.has_first_round_ended();

@@ -39,6 +39,8 @@ impl fmt::Display for Alarm {
 pub enum AlarmKind {
     /// The log's disk is full or stalled, or file descriptors are exhausted.
     Disk,
+    /// The log's current segment was deleted, moved or replaced while this node runs.
+    LogMissing,
     /// This node's Raft log has lost entries.
     LogDamaged,
     /// The state of this member, which may be this node, differs from that of other members.

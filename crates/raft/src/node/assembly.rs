@@ -14,12 +14,14 @@ use super::compaction::Maintenance;
 use super::compaction::discarded_files::delete_discarded_files;
 use super::compaction::snapshotter::Snapshotter;
 use super::history_retention::HistoryTrimmer;
+use super::identity_watch::IdentityWatch;
 use super::notifications::Notifications;
 use super::readiness::Readiness;
 use super::settings::NodeSettings;
 use super::staleness::{PeerView, StalenessMonitor};
 use super::startup::election::EarlyElection;
 use crate::admin::backup::BackupDir;
+use crate::admin::streamed_backup::StreamedBackups;
 use crate::encryption::rewriter::{Rewriter, RewriterParts};
 use crate::encryption::rotation::KeyRotator;
 use crate::ephemeral::sync::InstanceSync;
@@ -63,6 +65,7 @@ pub(super) struct NodeState {
     pub(super) queries: Arc<QueryHandlerSlot>,
     pub(super) snapshotter: Arc<Snapshotter>,
     pub(super) backups: Arc<BackupDir>,
+    pub(super) streamed_backups: Arc<StreamedBackups>,
     pub(super) rotator: Arc<KeyRotator>,
     pub(super) peer_service: Arc<PeerService>,
     /// Dropped last, because it holds the lock on the data directory.
@@ -145,6 +148,16 @@ impl NodeState {
         tasks.restartable("file deletion", (context.clone(), dirs), |(context, dirs)| {
             delete_discarded_files(context.log, context.tasks, dirs.into())
         });
+        let streamed_backups = Arc::new(StreamedBackups::default());
+        if !settings.host.is_simulated() {
+            let watch = IdentityWatch::new(&context, &settings.data_dir);
+            tasks.restartable("identity file check", watch, IdentityWatch::run);
+            tasks.restartable(
+                "backup expiry",
+                Arc::clone(&streamed_backups),
+                StreamedBackups::expire,
+            );
+        }
         let rotator = Arc::new(KeyRotator::new(&context, &handshaker, &proposer));
         // A simulation without keys omits this task, so that its seeds keep their runs.
         if !settings.host.is_simulated() || settings.keyring.first_key().is_some() {
@@ -170,6 +183,7 @@ impl NodeState {
             queries,
             snapshotter,
             backups: Arc::new(BackupDir::new(settings.data_dir.join("backup"), snapshots)),
+            streamed_backups,
             rotator,
             peer_service: Arc::new(PeerService::new(&context, handlers)),
             context,

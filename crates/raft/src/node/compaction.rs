@@ -125,6 +125,12 @@ impl Maintenance {
 
     pub(crate) async fn run(mut self) {
         while self.tasks.sleep(CHECK_INTERVAL).await {
+            if self.log.missing_segment().is_some() {
+                // The remedies of these alarms, such as a restart, could now lose the data.
+                self.alarms
+                    .drop_matching(|it| matches!(it, AlarmKind::Snapshot | AlarmKind::Store));
+                continue;
+            }
             self.snapshot().await;
             self.report_snapshot_failures();
             if self.purge().await.is_err() {
@@ -230,7 +236,7 @@ impl Maintenance {
         });
         self.alarms.set(AlarmKind::Store, alarm, delay);
         let waited = self.rebuilt_at.is_none_or(|at| at.elapsed() >= REBUILD_RETRY_DELAY);
-        if disk.is_suspended() && waited {
+        if disk.is_suspended() && waited && !self.log.is_missing().await {
             self.rebuilt_at = Some(Instant::now());
             self.rebuild_obstacle = self.begin_rebuild().await.err().map(|it| it.to_string());
         }

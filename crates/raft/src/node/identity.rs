@@ -23,7 +23,7 @@ use super::version::FEATURE_LEVEL;
 use crate::host::Host;
 use crate::types::NodeId;
 
-const FILE: &str = "node.json";
+pub(super) const FILE: &str = "node.json";
 /// The marker file of a restore in progress. It becomes `node.json` when all other files are in
 /// place.
 pub(crate) const RESTORE_MARKER: &str = "restoring";
@@ -329,7 +329,7 @@ impl Identity {
         })
     }
 
-    fn write(&self) -> Result<(), IdentityError> {
+    pub(super) fn write(&self) -> Result<(), IdentityError> {
         self.write_with(write_durably)
     }
 

@@ -14,6 +14,7 @@ use super::alarms::{Alarm, AlarmKind};
 use super::base_parts::NodeContext;
 use crate::admin::backup::{Backup, BackupError, OpenBackup};
 use crate::admin::hash_check::{self, HashComparison};
+use crate::admin::streamed_backup::BackupState;
 use crate::error::{ProposeError, QuotaUsage, ReadError};
 use crate::membership::change_request::{MembershipChange, MembershipError};
 use crate::write::quota::DataLimits;
@@ -230,11 +231,20 @@ impl Node {
     }
 
     /// Takes a snapshot of this node's applied state, and retains it for download. It needs no
-    /// leader, so it may lack acknowledged writes.
+    /// leader, so it may lack acknowledged writes. If the log is missing, it needs no disk either.
     ///
     /// # Errors
     /// [`BackupError`] if the snapshot cannot be written.
     pub async fn begin_stale_backup(&self) -> Result<Backup, BackupError> {
+        let NodeContext { log, replica, .. } = &self.inner.context;
+        if log.is_missing().await {
+            let source = BackupState {
+                state: replica.store.snapshot(),
+                cluster_id: self.cluster_id().unwrap_or_default(),
+                keys: replica.snapshots.keys().clone(),
+            };
+            return Ok(self.inner.streamed_backups.add(source).await?);
+        }
         self.take_snapshot().await?;
         Arc::clone(&self.inner.backups).add_current().await
     }
@@ -279,7 +289,10 @@ impl Node {
         offset: u64,
         length: usize,
     ) -> Result<Bytes, BackupError> {
-        self.inner.backups.read(name, offset, length).await
+        match self.inner.streamed_backups.get(name) {
+            Some(streamed) => Ok(streamed.read(offset, length).await?),
+            None => self.inner.backups.read(name, offset, length).await,
+        }
     }
 
     /// Compares the state of all members at one revision. Concurrent writes do not affect the

@@ -103,6 +103,11 @@ impl PeerService {
     pub(crate) fn authenticator(&self) -> Arc<PeerAuthenticator> {
         Arc::clone(&self.authenticator)
     }
+
+    /// Rejects a snapshot while the log is missing, because the log could not record its installation.
+    async fn check_log_exists(&self) -> Result<(), Status> {
+        if self.log.is_missing().await { Err(Status::unavailable(DISK_STALLED)) } else { Ok(()) }
+    }
 }
 
 impl fmt::Debug for PeerService {
@@ -267,6 +272,7 @@ impl generated::peer_server::Peer for PeerService {
         request: Request<Streaming<generated::SnapshotPart>>,
     ) -> RpcResult<generated::SnapshotReply> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
+        self.check_log_exists().await?;
         let (vote, snapshot) =
             snapshot::receive(request.into_inner(), self.tasks.host(), &self.replica.snapshots)
                 .await?;
@@ -282,6 +288,7 @@ impl generated::peer_server::Peer for PeerService {
         request: Request<generated::SnapshotPut>,
     ) -> RpcResult<generated::SnapshotHeld> {
         self.authenticator.check_caller(Caller::from_request(&request)).await?;
+        self.check_log_exists().await?;
         self.leadership.contact().record(0, None, Duration::ZERO);
         Ok(Response::new(self.handlers.installer.handle_chunk(request.into_inner()).await?))
     }

@@ -5,8 +5,10 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+
+use quorate_core::file_io::{create_subdir, is_at_path};
 
 use super::chain::{self, ChainHead};
 use super::{AuditRecord, AuditRetention, reader};
@@ -34,10 +36,8 @@ struct OpenFile {
 impl OpenFile {
     /// Returns whether no other process has deleted, replaced or truncated the file.
     fn is_intact(&self) -> bool {
-        let (Ok(named), Ok(open)) = (fs::metadata(&self.path), self.file.metadata()) else {
-            return false;
-        };
-        named.ino() == open.ino() && open.len() == self.length
+        is_at_path(&self.file, &self.path) == Some(true)
+            && self.file.metadata().is_ok_and(|open| open.len() == self.length)
     }
 }
 
@@ -81,7 +81,7 @@ impl RotatingLog {
 
     /// Opens the newest file after its last complete line, or a new file if the chain does not end there.
     fn open(&mut self) -> io::Result<OpenFile> {
-        fs::create_dir_all(&self.directory)?;
+        create_subdir(&self.directory)?;
         let mut files = reader::list(&self.directory)?;
         // Trust the files only until this process knows the head, because they can be rewritten.
         if self.head.number == 0 {

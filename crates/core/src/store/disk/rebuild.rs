@@ -8,6 +8,7 @@ use super::sled_tree::SledTree;
 use super::writer_state::WriterShared;
 use super::{DiskOptions, StorageError, change_bytes, directory, row_files};
 use crate::failpoint;
+use crate::file_io::create_subdir;
 use crate::store::{State, Store};
 
 /// The pause after each write of 1 MiB. It limits a rebuild to 50 MiB/s, so that Raft log syncs do
@@ -39,6 +40,8 @@ pub(super) fn rebuild(
     directory::remove_slowly(dir, PAUSE)?;
     let new_dir = directory::rebuild_dir(dir);
     directory::remove(&new_dir)?;
+    // sled would create every missing ancestor, including the data directory.
+    new_dir.parent().map_or(Ok(()), create_subdir)?;
     let tree = SledTree::create(&new_dir, options)?;
     let mut state = store.snapshot();
     let next_record = state.all_history().next_back().map_or(0, |entry| entry.id + 1);

@@ -106,7 +106,18 @@ pub fn verify_with_keys(
 pub fn verify_checksums(path: &Path) -> Result<SnapshotFileHeader, SnapshotFileError> {
     let file =
         retry_on_fd_exhaustion(|| File::open(path)).map_err(SnapshotFileError::io(path, "open"))?;
-    let mut reader = Reader::new(file, path)?;
+    verify_stream(file, path)
+}
+
+/// Like [`verify_checksums`], but reads `source` to its end. Errors call it `name`.
+///
+/// # Errors
+/// Fails like [`verify_checksums`].
+pub fn verify_stream(
+    source: impl Read,
+    name: &Path,
+) -> Result<SnapshotFileHeader, SnapshotFileError> {
+    let mut reader = Reader::new(source, name)?;
     let header = reader.read_headers()?.header;
     while reader.stored_block(MAX_BLOCK_BYTES + OVERHEAD_BYTES)?.is_some() {}
     reader.trailer(None)?;

@@ -1,7 +1,7 @@
 //! Writes snapshot files.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, Write};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -96,6 +96,22 @@ pub fn write_reusing(
     result
 }
 
+/// Writes a snapshot to `out` instead of a file, and returns its size. Blocks. Each call for one state
+/// writes the same number of bytes, but encrypts them differently.
+///
+/// # Errors
+/// Fails if `out` does, or if a history entry cannot be read.
+pub fn write_stream(
+    state: State,
+    cluster_id: u64,
+    keys: &Keys,
+    out: impl Write,
+) -> io::Result<u64> {
+    let cipher = keys.create(FileKind::Snapshot, state.active_key().as_ref())?;
+    let writer = SnapshotFileWriter::new(Unsynced(out), |_| Ok(()))?;
+    Ok(writer.state(state, cluster_id, cipher, None)?.0.bytes)
+}
+
 /// Durably renames a written or received snapshot file to its final path.
 ///
 /// # Errors
@@ -106,8 +122,46 @@ pub fn finish_rename(tmp: &Path, path: &Path) -> Result<(), SnapshotFileError> {
     directory::sync_parent(path).map_err(SnapshotFileError::io(path, "sync the directory of"))
 }
 
-struct SnapshotFileWriter<P> {
-    file: File,
+/// The destination of a snapshot's bytes.
+trait SnapshotSink {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()>;
+    fn sync_data(&self) -> io::Result<()>;
+    fn sync_all(&self) -> io::Result<()>;
+}
+
+impl SnapshotSink for File {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        Write::write_all(self, bytes)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Self::sync_data(self)
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        Self::sync_all(self)
+    }
+}
+
+/// A destination that is not on a disk.
+struct Unsynced<W>(W);
+
+impl<W: Write> SnapshotSink for Unsynced<W> {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all(bytes)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct SnapshotFileWriter<S, P> {
+    file: S,
     throttle: P,
     hash: Md5,
     zstd: zstd::bulk::Compressor<'static>,
@@ -125,8 +179,8 @@ struct SnapshotFileWriter<P> {
     reusable: Vec<HistoryBlock>,
 }
 
-impl<P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<P> {
-    fn new(file: File, throttle: P) -> io::Result<Self> {
+impl<S: SnapshotSink, P: FnMut(usize) -> io::Result<()>> SnapshotFileWriter<S, P> {
+    fn new(file: S, throttle: P) -> io::Result<Self> {
         Ok(Self {
             file,
             throttle,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use crate::log::LogHandle;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica, build};
 use crate::node::tasks::NodeTasks;
@@ -20,6 +21,7 @@ const STORE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// The builder of this node's snapshots.
 pub(crate) struct Snapshotter {
     raft: Raft,
+    log: LogHandle,
     replica: Arc<Replica>,
     tasks: Arc<NodeTasks>,
     transfers: Arc<SnapshotTransfers>,
@@ -31,6 +33,7 @@ impl Snapshotter {
     pub(crate) fn new(context: &NodeContext, transfers: &Arc<SnapshotTransfers>) -> Self {
         Self {
             raft: context.raft.clone(),
+            log: context.log.clone(),
             replica: Arc::clone(&context.replica),
             tasks: Arc::clone(&context.tasks),
             transfers: Arc::clone(transfers),
@@ -82,6 +85,9 @@ impl Snapshotter {
     /// Like [`Self::take_snapshot`], but returns the snapshot's log ID and the hash of its state.
     pub(crate) async fn take_snapshot_with_hash(&self) -> io::Result<(LogId, [u8; 16])> {
         let _one_at_a_time = self.lock.lock().await;
+        if self.log.is_missing().await {
+            return Err(io::Error::other("cannot take a snapshot: the Raft log is missing"));
+        }
         let state = self.replica.store.snapshot();
         let at = state.header().applied.map(|(term, index)| log_id(term, index));
         let Some(at) = at else {

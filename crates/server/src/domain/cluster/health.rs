@@ -92,7 +92,7 @@ impl AlarmCode {
         Some(match kind {
             AlarmKind::Leader if quorum.has_quorum => Self::NoLeader,
             AlarmKind::Leader | AlarmKind::MemberUnreachable(_) => return None,
-            AlarmKind::Disk => Self::DiskFailing,
+            AlarmKind::Disk | AlarmKind::LogMissing => Self::DiskFailing,
             AlarmKind::LogDamaged => Self::LogDamaged,
             AlarmKind::Diverged(_) => Self::DataDiverged,
             AlarmKind::BrokenLink(_) => Self::BrokenLink,

@@ -1,6 +1,7 @@
 //! Tests of data on disk: crash recovery, corruption, disk faults, backup and restore.
 
 pub(crate) mod backup;
+mod backup_destination;
 pub(crate) mod corruption;
 mod crash_recovery;
 mod data_quota;

@@ -2,8 +2,10 @@
 //!
 //! - [`output`], [`exit_code`]: tables, JSON, error messages and the exit code.
 //! - [`screen`]: the escaping and colors of all output on a terminal.
+//! - [`destination`]: the file or stream that an output path stands for.
 //! - [`prompt`], [`password`], [`text_file`]: prompts, passwords, text files and standard input.
 
+pub(crate) mod destination;
 pub(crate) mod exit_code;
 pub(crate) mod output;
 pub(crate) mod password;

@@ -14,6 +14,11 @@ pub(crate) fn print(text: &str) {
     drop(screen::write(std::io::stdout().lock(), text));
 }
 
+/// Prints the result of a command that has written its data to a stream.
+pub(crate) fn print_summary(text: &str) {
+    drop(screen::write(std::io::stderr().lock(), text));
+}
+
 pub(crate) fn print_error(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "quorate: {}", escape_control_chars(text)));
 }

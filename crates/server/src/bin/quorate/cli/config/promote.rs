@@ -32,6 +32,7 @@ use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::error_status;
+use crate::terminal::destination::Destination;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{print, print_error};
 use crate::terminal::text_file;
@@ -140,7 +141,7 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         let content = plan.content.as_deref().or(target.content());
         let content =
             content.with_context(|| format!("{to} does not exist, and no key is selected"))?;
-        if file == Path::new("-") {
+        if Destination::of(file)? == Destination::StandardOutput {
             let result = json!({"content": content, "keys": plan.changes});
             return Ok(ctx.format_result(&result, content.to_owned()).into());
         }

@@ -1,17 +1,16 @@
 //! `quorate backup` and `check`: backup files and the data directories of stopped nodes.
 //!
+//! [`download`] receives a backup from a node.
 //! [`scheduled`] has the commands for scheduled backups, and [`source`] finds a backup by its URL.
 //! [`new_cluster`] restores a backup or recovers a surviving node, and ends with a [`checklist`].
 
 pub(in crate::cli) mod args;
 mod checklist;
+mod download;
 pub(in crate::cli) mod new_cluster;
 mod scheduled;
 pub(in crate::cli) mod source;
 
-use std::fs::File;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -22,20 +21,18 @@ use quorate::codec::date::iso8601;
 use quorate::codec::hex_and_address::hex;
 use quorate::daemon::prepare_data_dir::permissions;
 use quorate_core::encryption::{DecryptFailure, EncryptionError, KeyId, Keys};
-use quorate_core::store::snapshot::{self, SnapshotFileError};
+use quorate_core::store::snapshot::{self, SnapshotFileError, SnapshotFileHeader};
 use quorate_raft::admin::restore::RestoreError;
 use serde_json::{Value, json};
 
 use self::args::{BackupArgs, BackupCommand, CheckArgs, RecoverArgs, RestoreArgs};
+use self::download::BackupDownload;
 use self::source::{BackupChoice, BackupSource};
 use crate::cli::args::connection::ClientFlags;
-use crate::client::response::check_response;
 use crate::client::{ApiClient, ConnectOptions};
+use crate::terminal::destination::{BinaryStream, Destination, PendingFile, cannot_write, name_of};
 use crate::terminal::exit_code::{CommandOutput, run_command};
 use crate::terminal::output;
-
-/// Number of bytes of the backup to download per request.
-const PART_BYTES: u64 = 4 << 20;
 
 /// The result of a command in both output formats.
 pub(in crate::cli) struct BackupOutput {
@@ -45,6 +42,25 @@ pub(in crate::cli) struct BackupOutput {
 }
 
 impl BackupOutput {
+    /// Summarizes a backup of which only the checksums were verified. `advice` says how to verify more.
+    fn of_checksums(path: &Path, header: &SnapshotFileHeader, size: u64, advice: &str) -> Self {
+        let revision = header.revision.0;
+        let configs = header.config_count;
+        let mut json = json!({"file": path.display().to_string(), "revision": revision,
+            "configs": configs, "sizeBytes": size, "stateHash": null});
+        let mut encryption = String::new();
+        if let (Some(key), Value::Object(fields)) = (&header.key, &mut json) {
+            encryption = format!(", encrypted with key {}", key.id);
+            fields.insert("keyId".to_owned(), json!(key.id));
+        }
+        let text = format!(
+            "{}: revision {revision}, {configs} configurations, {size} bytes{encryption}\nOnly the \
+             checksums were verified. To verify the contents, {advice}.\n",
+            name_of(path)
+        );
+        Self { text, json, healthy: true }
+    }
+
     fn render(self, is_json: bool) -> CommandOutput {
         let Self { text, json, healthy } = self;
         let text =
@@ -63,7 +79,8 @@ impl BackupOutput {
         self
     }
 
-    fn add_staleness(&mut self, stale: &BackupStaleness) {
+    fn with_staleness(mut self, stale: Option<&BackupStaleness>) -> Self {
+        let Some(stale) = stale else { return self };
         let never = || "none since the node started".to_owned();
         let contact = stale.last_leader_contact_at.map_or_else(never, iso8601);
         let entry = iso8601(stale.last_entry_at);
@@ -71,6 +88,7 @@ impl BackupOutput {
         if let Value::Object(fields) = &mut self.json {
             fields.insert("stale".to_owned(), json!(stale));
         }
+        self
     }
 }
 
@@ -94,9 +112,9 @@ impl BackupArgs {
         Ok(match command {
             None => run_on_files(async {
                 let out = PathBuf::from(out.unwrap_or_default());
-                let saved =
-                    backup(&flags.connect_options(), &out, stale, &key_file.load()?).await?;
-                Ok(saved.render(flags.is_json))
+                let route =
+                    if stale { "/quorate/v1/backup?stale=true" } else { "/quorate/v1/backup" };
+                backup(flags, &out, route, &key_file.load()?).await
             }),
             Some(BackupCommand::Ls { url: None, .. }) => run_on_files(scheduled::report(flags)),
             Some(BackupCommand::Ls { url: Some(url), storage }) => {
@@ -173,69 +191,50 @@ impl CheckArgs {
     }
 }
 
+/// Downloads a backup to `out`. A file is replaced only after the backup is verified.
 async fn backup(
-    connect_options: &ConnectOptions,
+    flags: &ClientFlags<'_>,
     out: &Path,
-    is_stale: bool,
+    route: &str,
     keys: &Keys,
-) -> Result<BackupOutput> {
-    if out.is_dir() {
-        bail!("{} is a directory: give the name of a backup file", out.display());
+) -> Result<CommandOutput> {
+    let destination = Destination::of(out)?;
+    let target = match destination {
+        Destination::Directory => {
+            bail!("{} is a directory: give the name of a backup file", out.display())
+        }
+        Destination::StandardOutput | Destination::Stream => {
+            let stream = BinaryStream::open(out, &destination)?;
+            let summary = stream_backup(&flags.connect_options(), stream, out, route).await?;
+            output::print_summary(&summary.render(flags.is_json).text);
+            return Ok(String::new().into());
+        }
+        Destination::File(target) => target,
+    };
+    let server = ApiClient::open(&flags.connect_options())?;
+    let info: BackupInfo = server.post_json(route, &()).await?;
+    let mut file = PendingFile::create(target).with_context(|| cannot_write(out))?;
+    let mut download = BackupDownload::new(&server, &info);
+    while let Some(chunk) = download.next_chunk().await? {
+        file.write(&chunk).with_context(|| cannot_write(out))?;
     }
-    let mut temporary = out.as_os_str().to_owned();
-    temporary.push(".part");
-    let temporary = PathBuf::from(temporary);
-    let result = fetch(connect_options, out, &temporary, is_stale, keys).await;
-    if result.is_err() {
-        // Remove the partial download. Ignore an error, because the file may not have been created.
-        drop(std::fs::remove_file(&temporary));
-    }
-    result
+    let summary = check_backup(file.path(), out, keys)?;
+    file.commit().with_context(|| cannot_write(out))?;
+    Ok(summary.with_staleness(info.stale.as_ref()).render(flags.is_json))
 }
 
-/// Downloads the backup to `temporary`, verifies it and renames it to `out`.
-async fn fetch(
+async fn stream_backup(
     connect_options: &ConnectOptions,
+    stream: BinaryStream,
     out: &Path,
-    temporary: &Path,
-    is_stale: bool,
-    keys: &Keys,
+    route: &str,
 ) -> Result<BackupOutput> {
     let server = ApiClient::open(connect_options)?;
-    let route = if is_stale { "/quorate/v1/backup?stale=true" } else { "/quorate/v1/backup" };
-    let BackupInfo { name, size_bytes: size, stale, .. } = server.post_json(route, &()).await?;
-    let cannot_write = || format!("cannot write {}", out.display());
-    // Remove any file left by an interrupted backup, because reusing it would keep its permissions.
-    // If the removal fails, creating the new file reports an error.
-    drop(std::fs::remove_file(temporary));
-    let mut options = File::options();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(temporary)
-        .with_context(cannot_write)?;
-    let mut offset = 0;
-    while offset < size {
-        let path = format!("/quorate/v1/backup?name={name}&offset={offset}&length={PART_BYTES}");
-        let part = server.get(&path).await?;
-        if part.status != 200 {
-            check_response(&part)?;
-        }
-        if part.body.is_empty() {
-            bail!("the download ended after {offset} of {size} bytes: run the backup again");
-        }
-        file.write_all(&part.body).with_context(cannot_write)?;
-        offset += part.body.len() as u64;
-    }
-    file.sync_all().with_context(cannot_write)?;
-    drop(file);
-    let mut report = check_backup(temporary, out, keys)?;
-    std::fs::rename(temporary, out).with_context(cannot_write)?;
-    if let Some(stale) = stale {
-        report.add_staleness(&stale);
-    }
-    Ok(report)
+    let info: BackupInfo = server.post_json(route, &()).await?;
+    let header = BackupDownload::new(&server, &info).stream_to(stream, out).await?;
+    let advice = "run `quorate backup verify` on the saved file";
+    let summary = BackupOutput::of_checksums(out, &header, info.size_bytes, advice);
+    Ok(summary.with_staleness(info.stale.as_ref()))
 }
 
 async fn verify(source: &BackupSource, keys: &Keys) -> Result<BackupOutput> {
@@ -258,27 +257,16 @@ fn check_backup(file: &Path, name: &Path, keys: &Keys) -> Result<BackupOutput> {
         Err(error) => error,
     };
     let Some(RestoreError::Backup(SnapshotFileError::Encryption(EncryptionError {
-        failure: DecryptFailure::MissingKey(key),
+        failure: DecryptFailure::MissingKey(_),
         ..
     }))) = error.downcast_ref()
     else {
         return Err(error);
     };
-    let name = name.display().to_string();
-    let context = || format!("backup {name} failed verification");
+    let context = || format!("backup {} failed verification", name.display());
     let header = snapshot::verify_checksums(file).with_context(context)?;
     let size = file.metadata().with_context(context)?.len();
-    let (revision, configs) = (header.revision.0, header.config_count);
-    Ok(BackupOutput {
-        text: format!(
-            "{name}: revision {revision}, {configs} configurations, {size} bytes, encrypted with \
-             key {key}\nOnly the checksums were verified. To verify the contents, pass the key with \
-             --encryption-key-file.\n"
-        ),
-        json: json!({"file": name, "revision": revision, "configs": configs, "sizeBytes": size,
-            "stateHash": null, "keyId": key}),
-        healthy: true,
-    })
+    Ok(BackupOutput::of_checksums(name, &header, size, "pass the key with --encryption-key-file"))
 }
 
 /// Verifies the backup in `file` and returns a summary. `name` is the path to show, which differs

@@ -25,6 +25,7 @@ use crate::cli::args::connection::ClientFlags;
 use crate::cli::context::CommandContext;
 use crate::client::ApiClient;
 use crate::client::response::Received;
+use crate::terminal::destination::Destination;
 use crate::terminal::exit_code::run_command;
 use crate::terminal::output;
 
@@ -72,6 +73,10 @@ async fn rotate(ctx: &CommandContext, id: &KeyId, timeout: Option<Duration>) -> 
 fn keygen(id: Option<KeyId>, out: Option<&Path>, is_json: bool) -> Result<String> {
     let id = id.map_or_else(default_id, Ok)?;
     let line = format_key(&id, &random()?);
+    let out = match out {
+        Some(path) if Destination::of(path)? == Destination::StandardOutput => None,
+        file => file,
+    };
     let (text, json) = match out {
         Some(path) => {
             let file = path.display().to_string();

@@ -83,7 +83,8 @@ pub(in crate::cli) struct ImportArgs {
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "A ZIP archive holds one namespace. --group exports only that group.")]
 pub(in crate::cli) struct ExportArgs {
-    /// Directory, or a file ending in .zip; existing files are overwritten
+    /// Directory, a file ending in .zip, or - for a ZIP archive on standard output; existing files are
+    /// overwritten
     pub(super) path: PathBuf,
     /// Export only configurations whose data ID or group contains this text
     pub(super) text: Option<String>,

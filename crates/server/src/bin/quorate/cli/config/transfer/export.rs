@@ -28,7 +28,8 @@ use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
 use crate::client::resource_name::ResourceName;
-use crate::terminal::output::{pluralize, print_error};
+use crate::terminal::destination::{BinaryStream, Destination, name_of};
+use crate::terminal::output::{pluralize, print_error, print_summary};
 
 /// Maximum number of files that the warning about secrets names.
 const MAX_NAMED_FILES: usize = 10;
@@ -46,17 +47,25 @@ struct ExportReport {
 
 impl ExportArgs {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
+        let destination = Destination::of(&self.path)?;
+        let stream = match destination {
+            Destination::StandardOutput | Destination::Stream => {
+                Some(BinaryStream::open(&self.path, &destination)?)
+            }
+            Destination::Directory | Destination::File(_) => None,
+        };
+        let is_stream = stream.is_some();
         let mut omitted =
             ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
         let names = self.select(ctx, &mut omitted).await?;
         let mut unmanaged = Vec::new();
-        let count = if has_extension(&self.path, "zip") {
-            write_archive(ctx, &self.path, &names, &mut omitted).await
+        let count = if is_stream || has_extension(&self.path, "zip") {
+            write_archive(ctx, &self.path, stream, &names, &mut omitted).await
         } else {
             write_tree(ctx, &self.path, &names, &mut omitted, &mut unmanaged).await
         };
         omissions::warn(&omitted);
-        let path = self.path.display();
+        let path = name_of(&self.path);
         let count = count.with_context(|| format!("cannot export to {path}"))?;
         let skipped = match unmanaged.len() {
             0 => String::new(),
@@ -65,7 +74,12 @@ impl ExportArgs {
         let summary =
             format!("exported {} to {path}{skipped}\n", pluralize(count, "configuration"));
         let report = ExportReport { configurations: count, unmanaged, omissions: omitted };
-        Ok(ctx.format_result(&report, summary))
+        let summary = ctx.format_result(&report, summary);
+        if is_stream {
+            print_summary(&summary);
+            return Ok(String::new());
+        }
+        Ok(summary)
     }
 
     fn selects(&self, ctx: &CommandContext, name: &ResourceName) -> bool {
@@ -228,6 +242,7 @@ fn warn_about_secrets(names: &[String], metadata_path: &Path) {
 async fn write_archive(
     ctx: &CommandContext,
     path: &Path,
+    stream: Option<BinaryStream>,
     names: &[ResourceName],
     omitted: &mut Vec<Omission>,
 ) -> Result<usize> {
@@ -262,7 +277,10 @@ async fn write_archive(
     let bytes = archive::write(items, Format::New { with_tags: true }, zip_time(clock::unix_ms()))?;
     check_importable(path, &bytes, count)
         .context("the archive could not be imported again, so export to a directory instead")?;
-    fs::write(path, bytes)?;
+    match stream {
+        Some(mut stream) => stream.write(&bytes).and_then(|()| stream.finish())?,
+        None => fs::write(path, bytes)?,
+    }
     Ok(count)
 }
 

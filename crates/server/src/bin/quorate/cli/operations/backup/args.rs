@@ -33,7 +33,7 @@ fn file_name(text: &str) -> Result<String, &'static str> {
 pub(in crate::cli) struct BackupArgs {
     #[command(subcommand)]
     pub(in crate::cli) command: Option<BackupCommand>,
-    /// Backup file to write; an existing file is replaced
+    /// Backup file to write or replace, a pipe, or - for standard output
     #[arg(value_parser = file_name)]
     pub(super) file: Option<String>,
     /// Same as the FILE argument

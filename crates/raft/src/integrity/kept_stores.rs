@@ -34,6 +34,12 @@ pub(crate) async fn watch(context: NodeContext) {
     let mut headers = BTreeMap::new();
     let mut retried_at = Instant::now();
     loop {
+        // Without the log, no store is redundant.
+        while context.log.is_missing().await {
+            if !context.tasks.sleep(CHECK_INTERVAL).await {
+                return;
+            }
+        }
         if retried_at.elapsed() >= RETRY_INTERVAL {
             retried_at = Instant::now();
             headers.retain(|_, header| !matches!(header, StoreHeader::Inaccessible(_)));

@@ -10,7 +10,7 @@ export CARGO_TARGET_DIR CARGO_TERM_COLOR=never
 tools=$CARGO_TARGET_DIR/ci-tools
 export PATH=$tools/bin:$PATH:/usr/sbin:/sbin
 
-steps=() results=() logs=() failed=0
+steps=() rules=() results=() logs=() failed=0
 declare -A timeouts traits
 
 # step NAME TIMEOUT [TRAIT...]: declares a step, which the function `step_NAME` implements. The
@@ -24,6 +24,19 @@ step() {
   timeouts[$1]=$2
   traits[$1]=${*:3}
 }
+
+# affects 'STEP...' PATH...: declares that `--changed` selects the steps when one of the paths changes.
+# A path is a pattern, in which `*` also matches slashes. It includes the folder and the Rust file of
+# that name.
+affects() {
+  local path name
+  for name in $1; do
+    is_step "$name" || { echo "a rule names the unknown step '$name'" >&2; exit 2; }
+  done
+  for path in "${@:2}"; do rules+=("$path $1"); done
+}
+
+is_step() { [ -n "$1" ] && [ -n "${timeouts[$1]:-}" ]; }
 
 has_trait() { [[ " ${traits[$1]} " == *" $2 "* ]]; }
 
@@ -128,21 +141,62 @@ interrupt() {
 
 tracked_changes() { git status --porcelain --untracked-files=no 2>/dev/null; }
 
+# changed_files [BASE]: prints the files that differ from the commit at which the branch left BASE,
+# including uncommitted and untracked ones. A renamed file appears under both names.
+changed_files() {
+  local base=$1 fork
+  [ -n "$base" ] || base=$(git rev-parse --verify --quiet '@{upstream}' 2>/dev/null) || base=main
+  fork=$(git merge-base "$base" HEAD) || { echo "cannot compare with '$base'; name a branch or commit" >&2; return 1; }
+  git -c core.quotePath=false diff --name-only --no-renames "$fork" &&
+    git -c core.quotePath=false ls-files --others --exclude-standard
+}
+
+# Prints the steps that a change of the file affects: those of the rules, and the tiers of its tests.
+steps_affected_by() {
+  local rule pattern
+  for rule in "${rules[@]}"; do
+    pattern=${rule%% *}
+    # shellcheck disable=SC2053 # the right sides are patterns
+    if [[ $1 == $pattern || $1 == $pattern/* || $1 == $pattern.rs ]]; then echo "${rule#* }"; fi
+  done
+  [[ $1 != *.rs || ! -f $1 ]] || sed -n 's/^ *#\[ignore = "\([a-z-]*\): .*/\1/p' "$1"
+}
+
+# changed_steps [BASE]: prints the affected steps in the order of their declaration.
+changed_steps() {
+  local files file name affected=''
+  files=$(changed_files "$1") || return
+  while IFS= read -r file; do affected+=" $(steps_affected_by "$file")"; done <<<"$files"
+  for name in "${steps[@]}"; do
+    if [[ " ${affected//$'\n'/ } " == *" $name "* ]]; then echo "$name"; fi
+  done
+}
+
 # Runs the steps that the arguments select, even after a failure. Exits with 1 if any step failed.
 main() {
-  local selected=() list='' resume='' name changes
-  for name; do
-    case $name in
+  local selected=() list='' resume='' changed='' base='' affected name changes
+  while [ $# -gt 0 ]; do
+    case $1 in
       --list) list=1 ;;
       --resume) resume=1 ;;
+      --changed)
+        [ ${#rules[@]} -gt 0 ] || { echo 'every change must pass these steps; use .ci/full --changed' >&2; exit 2; }
+        changed=1
+        if [[ $# -gt 1 && $2 != -* ]] && ! is_step "$2"; then base=$2 && shift; fi
+        ;;
       -h | --help) sed -n '2,/^# shellcheck/ { /shellcheck/d; s/^# \?//p }' ".ci/${0##*/}" && exit ;;
       *)
-        [ -n "$name" ] && [ -n "${timeouts[$name]:-}" ] ||
-          { echo "unknown step '$name'; the steps are: ${steps[*]}" >&2; exit 2; }
-        selected+=("$name")
+        is_step "$1" || { echo "unknown step '$1'; the steps are: ${steps[*]}" >&2; exit 2; }
+        selected+=("$1")
         ;;
     esac
+    shift
   done
+  if [ -n "$changed" ]; then
+    affected=$(changed_steps "$base") || exit 2
+    for name in $affected; do [[ " ${selected[*]} " == *" $name "* ]] || selected+=("$name"); done
+    [ ${#selected[@]} -gt 0 ] || { echo 'the changes need no step beyond those of .ci/run'; exit 0; }
+  fi
   [ ${#selected[@]} -gt 0 ] || selected=("${steps[@]}")
   [ -z "${QUORATE_BINARY:-}" ] || QUORATE_BINARY=$(realpath -e "$QUORATE_BINARY") || exit 2
   if [ -n "$list" ]; then

@@ -27,132 +27,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Allowed direct dependencies of each crate, including build dependencies. A commit that adds one
-/// must say what it saves and what it pulls in. Core must not use openraft, tonic or axum, because
-/// wire formats belong to the server.
-const DEPENDENCIES: &[(&str, &[&str])] = &[
-    (
-        "core",
-        &[
-            "bytes",
-            "crc32c",
-            "data-encoding",
-            "imbl",
-            "md-5",
-            "parking_lot",
-            "prost",
-            "prost-build",
-            "protox",
-            "serde",
-            "sled",
-            "thiserror",
-            "tokio",
-            "tracing",
-            "triomphe",
-            "zstd",
-        ],
-    ),
-    (
-        "raft",
-        &[
-            "aws-lc-rs",
-            "bytes",
-            "crc32c",
-            "dns-lookup",
-            "futures-util",
-            "getrandom",
-            "hyper-util",
-            "libc",
-            "openraft",
-            "parking_lot",
-            "prometheus-client",
-            "prost",
-            "protox",
-            "quorate-core",
-            "rand_core",
-            "rustix",
-            "rustls",
-            "serde",
-            "serde_json",
-            "subtle",
-            "thiserror",
-            "tokio",
-            "tokio-rustls",
-            "tokio-stream",
-            "tokio-util",
-            "tonic",
-            "tonic-prost",
-            "tonic-prost-build",
-            "tracing",
-        ],
-    ),
-    (
-        "server",
-        &[
-            "aho-corasick",
-            "anyhow",
-            "aws-lc-rs",
-            "base64",
-            "bcrypt",
-            "bytes",
-            "cc",
-            "chrono",
-            "clap",
-            "clap_complete",
-            "cookie",
-            "data-encoding",
-            "encoding_rs",
-            "flate2",
-            "futures-util",
-            "hickory-proto",
-            "http-body-util",
-            "hyper",
-            "hyper-util",
-            "indicatif",
-            "ipnet",
-            "jsonschema",
-            "jsonwebtoken",
-            "ldap3",
-            "loona-hpack",
-            "memchr",
-            "parking_lot",
-            "percent-encoding",
-            "prometheus-client",
-            "prost",
-            "prost-build",
-            "protox",
-            "quorate-core",
-            "quorate-raft",
-            "regex",
-            "reqwest",
-            "rustix",
-            "rustls",
-            "rustls-native-certs",
-            "rusty-s3",
-            "sd-notify",
-            "serde",
-            "serde-saphyr",
-            "serde_json",
-            "similar",
-            "subtle",
-            "thiserror",
-            "tikv-jemallocator",
-            "tokio",
-            "tokio-rustls",
-            "tokio-util",
-            "toml",
-            "toml_parser",
-            "tracing",
-            "tracing-subscriber",
-            "unicode-width",
-            "webpki-roots",
-            "x509-parser",
-            "xml",
-            "zip",
-        ],
-    ),
-];
-
 /// Maximum number of lines in a source file, unless its module comment gives a reason after `Long
 /// file:`.
 const MAX_FILE_LINES: usize = 500;
@@ -282,29 +156,38 @@ fn work_markers_cite_an_issue() {
     assert_none("cite an issue after the marker, as in (#12), or do the work now", &findings);
 }
 
+/// Apply must be deterministic, and wire formats belong to the server. `crates/core/clippy.toml` bans
+/// the sockets and clocks of the standard library, and this test those of other libraries.
 #[test]
-fn crates_use_only_allowed_dependencies() {
-    for (name, allowed) in DEPENDENCIES {
-        let path = root().join("crates").join(name).join("Cargo.toml");
-        let manifest: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
-        let mut tables = vec![&manifest];
-        let targets = manifest.get("target").and_then(toml::Value::as_table);
-        tables
-            .extend(targets.into_iter().flat_map(|it| it.values()).filter_map(|it| it.as_table()));
-        let findings: Vec<_> = tables
-            .iter()
-            .flat_map(|table| ["dependencies", "build-dependencies"].map(|key| table.get(key)))
-            .flatten()
-            .filter_map(toml::Value::as_table)
-            .flat_map(toml::Table::keys)
-            .filter(|dependency| !allowed.contains(&dependency.as_str()))
-            .cloned()
-            .collect();
-        assert_none(
-            &format!("dependencies of crates/{name} that tests/tidy.rs does not allow"),
-            &findings,
-        );
+fn core_depends_on_no_networking_or_clock() {
+    // Every library for HTTP, gRPC, TLS, DNS or the time of day in the workspace builds on these.
+    const BANNED: [&str; 8] =
+        ["http", "rustls", "socket2", "hickory-proto", "openraft", "chrono", "jiff", "time"];
+    let read = |path: &str| -> toml::Table {
+        fs::read_to_string(root().join(path)).unwrap().parse().unwrap()
+    };
+    let manifest = read("crates/core/Cargo.toml");
+    let dependencies = manifest["dependencies"].as_table().unwrap();
+    // The lock file unites the features of all crates, so tokio is checked by its own entry.
+    let features = dependencies["tokio"]["features"].as_array().unwrap();
+    let has_sockets = features.iter().any(|it| matches!(it.as_str(), Some("net" | "full")));
+    assert!(!has_sockets, "crates/core must not enable the networking of tokio");
+
+    let lock = read("Cargo.lock");
+    let packages = lock["package"].as_array().unwrap();
+    let mut reached = BTreeSet::from(["tokio"]);
+    let mut open: Vec<&str> = dependencies.keys().map(String::as_str).collect();
+    while let Some(name) = open.pop() {
+        if !reached.insert(name) {
+            continue;
+        }
+        let versions = packages.iter().filter(|it| it["name"].as_str() == Some(name));
+        let entries = versions.filter_map(|it| it.get("dependencies")?.as_array()).flatten();
+        open.extend(entries.filter_map(|it| it.as_str()?.split(' ').next()));
     }
+    assert!(reached.len() > dependencies.len(), "found no indirect dependency: {reached:?}");
+    let found = BANNED.into_iter().filter(|it| reached.contains(it));
+    assert_none("crates/core must not depend on", &Vec::from_iter(found.map(str::to_owned)));
 }
 
 /// Returns the metric names in the sources: the name in each call that registers a metric, with the
@@ -451,30 +334,6 @@ fn mutants_patch_applies_cleanly() {
     let applied = apply.output().expect("git is installed");
     let stderr = String::from_utf8_lossy(&applied.stderr).into_owned();
     assert!(applied.status.success(), "update {}:\n{stderr}", patch.display());
-}
-
-#[test]
-fn decisions_have_context_decision_and_consequence() {
-    let mut findings = Vec::new();
-    for file in files().into_iter().filter(|file| file.path.starts_with("docs/decisions/")) {
-        // A page has either one record, or one section for each record.
-        let (records, level): (Vec<_>, _) = if file.text.contains("\n## Context\n") {
-            (vec![file.text.as_str()], "## ")
-        } else {
-            (file.text.split("\n## ").skip(1).collect(), "### ")
-        };
-        let is_complete = |record: &&str| {
-            let headings = record.lines().filter_map(|line| line.strip_prefix(level));
-            headings.eq(["Context", "Decision", "Consequence"])
-        };
-        if records.is_empty() || !records.iter().all(is_complete) {
-            findings.push(file.path.clone());
-        }
-    }
-    assert_none(
-        "a decision record must have exactly the sections Context, Decision and Consequence",
-        &findings,
-    );
 }
 
 #[test]

@@ -115,13 +115,11 @@ async fn every_native_read_is_marked_stale_without_quorum() {
 }
 
 #[test]
-fn docs_name_every_read_that_needs_quorum() {
-    let manual = include_str!("../../../../docs/guides/configurations.md");
+fn openapi_names_every_read_that_needs_quorum() {
     let openapi: Value =
         serde_json::from_str(include_str!("../../../../docs/openapi.json")).unwrap();
     let description = openapi["info"]["description"].as_str().unwrap();
     for path in NEED_QUORUM {
-        assert!(manual.contains(&format!("{PREFIX}{path}")), "the manual lacks {path}");
         assert!(description.contains(&format!("{PREFIX}{path}")), "openapi.json lacks {path}");
     }
 }

@@ -8,7 +8,6 @@
 //! - [`access`]: changes to users, roles, tokens and the auth mode.
 //! - [`ai`], [`lock`], [`namespace`]: MCP servers and A2A agents, distributed locks, and namespaces.
 //! - [`cluster`]: backups, encryption at rest, health and current problems.
-//! - [`rule_patterns`]: the checks that validation, masking and policy rules share.
 //! - [`operation`]: the errors, replicated writes and peer queries that all of them use.
 
 pub mod access;
@@ -19,12 +18,11 @@ pub mod config;
 pub mod discovery;
 pub(crate) mod lock;
 pub(crate) mod namespace;
-pub(crate) mod operation;
+pub mod operation;
 #[cfg(test)]
 mod released_queries;
 #[cfg(test)]
 mod released_records;
-pub mod rule_patterns;
 pub mod safe_changes;
 
 /// A range of items from a list response, selected by offset.

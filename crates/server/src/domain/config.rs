@@ -13,7 +13,6 @@ pub(crate) mod freezes;
 pub(crate) mod gray_list;
 pub(crate) mod history;
 pub mod key_history;
-pub mod kind;
 pub(crate) mod large_content;
 pub(crate) mod list;
 pub(crate) mod listener_clients;

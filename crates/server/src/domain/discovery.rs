@@ -46,7 +46,6 @@ pub(crate) mod verdict;
 
 use std::time::Duration;
 
-use hyper::StatusCode;
 use quorate_core::command::{Command, Reply};
 use quorate_core::model::kv::KvOp;
 use quorate_core::naming::Instance;
@@ -60,24 +59,6 @@ use super::operation::propose::propose;
 /// Timeout for best-effort Raft reads and writes, whose failure does not fail the request.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The reason a naming operation failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NamingError {
-    /// The request was rejected, with Nacos's code and message.
-    #[error("{text}")]
-    Rejected {
-        /// The HTTP status.
-        status: StatusCode,
-        /// Nacos's error code.
-        code: NamingCode,
-        /// The message for the client.
-        text: String,
-    },
-    /// A replicated read or write failed.
-    #[error(transparent)]
-    Failed(#[from] OperationError),
-}
-
 /// The IP address, port and cluster name that identify an instance within its service.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InstanceLocation<'a> {
@@ -89,56 +70,6 @@ pub(crate) struct InstanceLocation<'a> {
 impl<'a> From<&'a Instance> for InstanceLocation<'a> {
     fn from(instance: &'a Instance) -> Self {
         Self { ip: &instance.ip, port: instance.port, cluster: instance.cluster() }
-    }
-}
-
-/// Nacos's error codes for naming.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NamingCode {
-    NotFound,
-    Weight,
-    Metadata,
-    NoInstance,
-    Instance,
-    Selector,
-    ServiceExists,
-    NoService,
-    ServiceInUse,
-    Server,
-}
-
-impl NamingCode {
-    /// Returns the numeric code and its message.
-    pub(crate) const fn code_and_message(self) -> (u32, &'static str) {
-        match self {
-            Self::NotFound => (20004, "resource not found"),
-            Self::Weight => (21001, "weight error"),
-            Self::Metadata => (21002, "instance metadata error"),
-            Self::NoInstance => (21003, "instance not found"),
-            Self::Instance => (21004, "instance error"),
-            Self::Selector => (21006, "selector error"),
-            Self::ServiceExists => (21007, "service already exist"),
-            Self::NoService => (21008, "service not exist"),
-            Self::ServiceInUse => (21009, "service delete failure"),
-            Self::Server => (30000, "server error"),
-        }
-    }
-}
-
-impl NamingError {
-    /// Creates an error with status 400.
-    pub(crate) fn new(code: NamingCode, text: impl Into<String>) -> Self {
-        Self::Rejected { status: StatusCode::BAD_REQUEST, code, text: text.into() }
-    }
-
-    /// Creates an error with status 404.
-    pub(crate) fn not_found(code: NamingCode, text: impl Into<String>) -> Self {
-        Self::Rejected { status: StatusCode::NOT_FOUND, code, text: text.into() }
-    }
-
-    /// Creates an error in the format of an exception that Nacos throws while it handles a request.
-    pub(crate) fn exception(text: &str) -> Self {
-        Self::new(NamingCode::Server, format!("errCode: 400, errMsg: {text} "))
     }
 }
 

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::propose;
 use super::operation::scan_cancellation::Cancellation;
-use super::safe_changes::policy::violation::PolicyViolation;
 use crate::auth::{Action, Area, Caller};
+use crate::domain::operation::policy_violation::PolicyViolation;
 
 /// A namespace as it appears in listings.
 #[derive(Debug, Clone, PartialEq, Eq)]

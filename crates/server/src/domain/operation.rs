@@ -1,6 +1,8 @@
 //! The parts that operations of every subject are built from.
 //!
-//! - [`error`]: the error type.
+//! - [`error`], [`naming_error`], [`policy_violation`]: the error types.
+//! - [`config_kind`], [`registry_document`]: the kinds of data that are stored as configs.
+//! - [`rule_patterns`]: the checks that validation, masking and policy rules share.
 //! - [`propose`], [`kv`]: replicated writes, and conditional writes of KV records.
 //! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
 //!   of scans.
@@ -9,12 +11,17 @@
 //! - [`peer_query`]: queries to other nodes.
 //! - [`turns`]: the order in which namespaces share a limited list.
 
+pub mod config_kind;
 pub(crate) mod config_name;
 pub(crate) mod error;
 pub(crate) mod kv;
+pub(crate) mod naming_error;
 pub(crate) mod page_timer;
 pub(crate) mod peer_query;
+pub(crate) mod policy_violation;
 pub(crate) mod propose;
 pub(crate) mod query_snapshot;
+pub mod registry_document;
+pub mod rule_patterns;
 pub(crate) mod scan_cancellation;
 pub(crate) mod turns;

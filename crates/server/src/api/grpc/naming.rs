@@ -24,7 +24,8 @@ use crate::codec::lenient_json::{JsonError, JsonFields};
 use crate::domain::discovery::instances::{self, RegistrationKind, StaleOverrides};
 use crate::domain::discovery::service_info::ListFormat;
 use crate::domain::discovery::subscribe::Subscriber;
-use crate::domain::discovery::{NamingError, connection_instances, draining, services};
+use crate::domain::discovery::{connection_instances, draining, services};
+use crate::domain::operation::naming_error::NamingError;
 
 /// Maximum number of instances in a batch registration.
 const MAX_BATCH_INSTANCES: usize = 10_000;

@@ -10,12 +10,12 @@ use crate::domain::applications::known_clients::{KnownClients, ListenerFacts};
 use crate::domain::applications::reach::notes::HoldingGap;
 use crate::domain::applications::usage::observation::Observation;
 use crate::domain::config::key_history::{OldestChange, SkippedChanges, TouchedKeys};
-use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::redelivery::RedeliveryOffer;
+use crate::domain::operation::config_kind::ConfigKind;
 pub use crate::domain::operation::config_name::ConfigName;
 
 /// The fields that identify a config in a request.

@@ -34,7 +34,7 @@ mod verify;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use quorate::domain::config::kind::{BulkOperation, ConfigKind};
+use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 
 use self::baseline::{Baseline, state_name};
 use self::copy::Copier;

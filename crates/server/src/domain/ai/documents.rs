@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::error::AiError;
 use crate::codec::{bounded_json, date};
-pub(crate) use crate::domain::ai::stored_configs::registry_document::{
+pub(crate) use crate::domain::operation::registry_document::{
     SPECIFICATION_MEMORY, STORED_MEMORY, encode_version,
 };
 

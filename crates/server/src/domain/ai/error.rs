@@ -5,9 +5,9 @@ use quorate_core::key::GroupKey;
 
 use crate::auth::{AiName, Denied};
 use crate::codec::date::iso8601;
-use crate::domain::discovery::NamingError;
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::policy::violation::PolicyViolation;
+use crate::domain::operation::naming_error::NamingError;
+use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::safe_changes::rollout::error::RolloutError;
 
 /// The kind of resource that a request did not find.

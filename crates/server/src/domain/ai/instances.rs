@@ -5,8 +5,8 @@ use quorate_raft::node::Node;
 
 use super::documents::shortened;
 use super::error::AiError;
-use crate::domain::ai::stored_configs::registry_document::{MAX_ADDRESS_CHARS, is_endpoint_host};
 use crate::domain::discovery::records;
+use crate::domain::operation::registry_document::{MAX_ADDRESS_CHARS, is_endpoint_host};
 
 /// Returns the healthy and enabled instances of a service, sorted by address. The service's
 /// protection threshold does not apply, because it reports unhealthy instances as healthy.

@@ -22,7 +22,7 @@ use crate::domain::config;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::rule_patterns;
+use crate::domain::operation::rule_patterns;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The report of a dry run.

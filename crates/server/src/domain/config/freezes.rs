@@ -16,12 +16,13 @@ use super::propose::propose_config_write;
 use super::{PublishRequest, check, stored_metadata};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::policy_violation::InvalidPolicy;
+use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::is_conflict;
 use crate::domain::safe_changes::events::ring::{self, NewEvent};
-use crate::domain::safe_changes::policy::fields::{InvalidPolicy, parse_json};
+use crate::domain::safe_changes::policy::fields::parse_json;
 use crate::domain::safe_changes::policy::parser::parse_freeze;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::policy::violation::PolicyViolation;
 
 /// A valid freeze that is not over, in the JSON form of a policy.
 #[derive(Debug, Clone)]

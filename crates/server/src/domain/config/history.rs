@@ -15,7 +15,7 @@ use super::masking::ContentDigest;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::Page;
-use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_core::key::{KeyBounds, NamespaceId};
 use serde::{Deserialize, Serialize};
 
-use super::kind::ConfigKind;
 use crate::auth::Caller;
+use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// Two configs of one group that correspond although their data IDs differ.

@@ -25,7 +25,7 @@ use super::masking::write_check::is_client_encrypted;
 use super::masking::{ConfigMasking, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Allowed, Read};
 use crate::document::format::DocumentFormat;
-use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// A promotion to plan. Masked read permission is not enough on either side, because the result

@@ -49,7 +49,7 @@ use crate::document::pitfall::Pitfall;
 use crate::document::readers;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
-use crate::domain::rule_patterns::{ConfigPattern, InvalidPattern};
+use crate::domain::operation::rule_patterns::{ConfigPattern, InvalidPattern};
 use crate::domain::safe_changes::policy;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 

@@ -6,11 +6,12 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant as Moment;
 
+use super::draining;
 use super::instances::wait_for_registrations;
 use super::records::{self, InstanceOverride};
-use super::{NamingCode, NamingError, draining};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::Subject;
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.

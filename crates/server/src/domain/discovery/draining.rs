@@ -14,9 +14,10 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::records::{self, InstanceOverride, Versioned, hold_key, instance_override};
-use super::{BEST_EFFORT_TIMEOUT, NamingError, write_kv};
+use super::{BEST_EFFORT_TIMEOUT, write_kv};
 use crate::auth::{Allowed, Read, Write};
 use crate::domain::operation::kv;
+use crate::domain::operation::naming_error::NamingError;
 
 pub(super) fn override_key(key: &ServiceKey, instance: &Instance) -> KvKey {
     records::override_key(key, &instance.ip, instance.port, instance.cluster())

@@ -4,11 +4,12 @@ use quorate_core::naming::{ChangeCause, ChangeEffect, Instance, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::InstanceLocation;
 use super::records::{self, Versioned};
-use super::{InstanceLocation, NamingCode, NamingError};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::kv;
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
 
 /// Sets a persistent instance's health manually. Its cluster must have health checks disabled.

@@ -15,10 +15,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::InstanceLocation;
 use super::records::{self, InstanceOverride, Service, snapshot};
-use super::{BEST_EFFORT_TIMEOUT, NamingCode, NamingError, draining, write_kv};
+use super::{BEST_EFFORT_TIMEOUT, draining, write_kv};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
 
 /// The released log target, which operators' filters name.

@@ -4,10 +4,11 @@ use quorate_core::naming::{InstanceAddress, Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::InstanceLocation;
 use super::instances::{update_override, wait_for_registrations};
 use super::records::{self, InstanceOverride, snapshot};
-use super::{InstanceLocation, NamingError};
 use crate::auth::{Allowed, Write};
+use crate::domain::operation::naming_error::NamingError;
 
 /// The kind of a batch metadata change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

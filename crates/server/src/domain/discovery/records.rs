@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use super::checker::Checker;
 use super::checker::CheckerSpec;
-use super::{NamingCode, NamingError};
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::records";

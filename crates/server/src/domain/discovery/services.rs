@@ -10,10 +10,11 @@ use tokio::time::Instant;
 
 use super::records::{self, Cluster, Selector, Service, ServiceSettings, Versioned};
 use super::state::Naming;
-use super::{NamingCode, NamingError, outage_record, outages, write_kv};
+use super::{outage_record, outages, write_kv};
 use crate::auth::{Allowed, Caller, Read, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 use crate::domain::operation::propose::{DELIVERY_LEVEL, update_kv};
 use crate::domain::operation::scan_cancellation::Cancellation;

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::NamingError;
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::kv;
+use crate::domain::operation::naming_error::NamingError;
 use crate::domain::operation::propose::update_kv;
 
 /// The bounds of the health check interval in milliseconds, and the weight of the previous interval

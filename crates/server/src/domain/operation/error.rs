@@ -10,7 +10,7 @@ use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
 
-use crate::domain::safe_changes::policy::violation::PolicyViolation;
+use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::platform::work_queue::WorkError;
 
 /// The target of a write.

@@ -4,7 +4,7 @@
 //! - [`document`], [`parser`], [`fields`], [`freeze`]: the policy and its JSON form.
 //! - [`stored`]: a namespace's current policy, and its requirements for a set of keys.
 //! - [`applicable`]: the part of a policy that concerns one caller.
-//! - [`enforce`], [`violation`]: the check that every config write passes, and its errors.
+//! - [`enforce`]: the check that every config write passes.
 //! - [`freeze_end`]: the check of a new version of a policy.
 //! - [`emergency`]: the audited bypass.
 
@@ -17,4 +17,3 @@ pub(crate) mod freeze;
 pub(crate) mod freeze_end;
 pub mod parser;
 pub(crate) mod stored;
-pub(crate) mod violation;

@@ -16,8 +16,8 @@ use crate::api::state::{App, ScanError};
 use crate::auth::Denied;
 use crate::codec::excerpt::limit_message;
 use crate::domain::Page;
-use crate::domain::discovery::NamingCode;
 use crate::domain::operation::error::{OVER_CLUSTER_QUOTA, OperationError};
+use crate::domain::operation::naming_error::NamingCode;
 
 /// One page of results.
 #[derive(Serialize)]

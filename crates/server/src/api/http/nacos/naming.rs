@@ -40,7 +40,7 @@ use crate::api::params::naming::{
 use crate::api::state::App;
 use crate::auth::{ActionMarker, Allowed};
 use crate::codec::form::FormParams;
-use crate::domain::discovery::{NamingCode, NamingError};
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 pub(crate) use self::operation::{NamingOperation, NamingRoute};

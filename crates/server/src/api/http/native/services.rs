@@ -31,7 +31,8 @@ use crate::domain::discovery::subscribe::{self, Subscriber};
 use crate::domain::discovery::timeline::query::{
     self as timeline, MAX_LISTED_EVENTS, ServiceEventList,
 };
-use crate::domain::discovery::{NamingError, draining, unhealthy_cause};
+use crate::domain::discovery::{draining, unhealthy_cause};
+use crate::domain::operation::naming_error::NamingError;
 use crate::domain::operation::peer_query::NodeScope;
 use crate::platform::clock;
 

@@ -11,7 +11,7 @@ use quorate_raft::error::{ProposeError, ReadError};
 use crate::codec::form::encoded;
 use crate::domain::access::transaction::RecordError;
 use crate::domain::operation::error::{ExceededCapacity, OperationError};
-use crate::domain::safe_changes::policy::violation::PolicyViolation;
+use crate::domain::operation::policy_violation::PolicyViolation;
 
 static CODE: HeaderName = HeaderName::from_static("quorate-error");
 static DETAILS: HeaderName = HeaderName::from_static("quorate-error-details");

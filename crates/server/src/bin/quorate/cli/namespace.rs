@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use quorate::api::native_types::config::{ConfigList, ConfigSummary};
 use quorate::codec::form::encoded;
 use quorate::domain::cluster::resource_counts::NamespaceCounts;
-use quorate::domain::config::kind::ConfigKind;
+use quorate::domain::operation::config_kind::ConfigKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

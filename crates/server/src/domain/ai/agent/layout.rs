@@ -13,8 +13,8 @@ use super::card::RegistrationType;
 use crate::auth::{AGENT_ENDPOINTS_GROUP, AiName};
 use crate::domain::ai::documents;
 use crate::domain::ai::error::AiError;
-use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
-pub(super) use crate::domain::ai::stored_configs::registry_document::encode_name;
+use crate::domain::operation::registry_document::RegistryDocument;
+pub(super) use crate::domain::operation::registry_document::encode_name;
 
 pub(super) const INDEX_GROUP: &str = RegistryDocument::AgentIndex.group();
 const CARD_GROUP: &str = RegistryDocument::AgentCard.group();

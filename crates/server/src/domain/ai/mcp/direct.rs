@@ -16,10 +16,10 @@ use crate::auth::AiName;
 use crate::domain::ai::documents::encode;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-pub(super) use crate::domain::ai::stored_configs::registry_document::MAX_ADDRESSES;
 use crate::domain::discovery::records::{self, Checker, Cluster};
 use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
+pub(super) use crate::domain::operation::registry_document::MAX_ADDRESSES;
 
 /// The service metadata key with which Nacos marks the services of `DIRECT` endpoints.
 const MARK: &str = "__nacos.ai.mcp.service__";

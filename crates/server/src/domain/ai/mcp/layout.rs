@@ -8,7 +8,7 @@ use quorate_core::naming::ServiceKey;
 use crate::auth::{AiName, MCP_ENDPOINTS_GROUP};
 use crate::domain::ai::documents;
 use crate::domain::ai::error::AiError;
-use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
+use crate::domain::operation::registry_document::RegistryDocument;
 
 pub(crate) const INDEX_GROUP: &str = RegistryDocument::McpIndex.group();
 pub(super) const SERVER_GROUP: &str = RegistryDocument::McpServer.group();

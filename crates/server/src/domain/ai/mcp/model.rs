@@ -12,7 +12,7 @@ use crate::domain::ai::documents::{
     JsonMap, SPECIFICATION_MEMORY, STORED_MEMORY, malformed, parsed_bytes,
 };
 use crate::domain::ai::error::AiError;
-pub(super) use crate::domain::ai::stored_configs::registry_document::MAX_NAME_CHARS;
+pub(super) use crate::domain::operation::registry_document::MAX_NAME_CHARS;
 
 /// The version that stands for a server's latest version in the catalog.
 pub(crate) const LATEST: &str = "latest";

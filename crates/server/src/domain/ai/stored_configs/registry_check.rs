@@ -17,11 +17,11 @@ use tokio::time::Instant;
 use self::DocumentShape::{Flag, List, Matching, Object, Required, Text};
 use super::registry_gaps::{duplicates, server_name};
 use crate::codec::bounded_json::{self, MAX_GROWTH};
-use crate::domain::ai::stored_configs::registry_document::{
+use crate::domain::operation::error::OperationError;
+use crate::domain::operation::registry_document::{
     MAX_ADDRESSES, MAX_NAME_CHARS, RegistryDocument, SPECIFICATION_MEMORY, STORED_MEMORY,
     is_endpoint_host,
 };
-use crate::domain::operation::error::OperationError;
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Maximum size of a document that is checked without the work queue. A wait there would make

@@ -14,10 +14,10 @@ use serde::de::IgnoredAny;
 use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::codec::bounded_json;
 use crate::codec::excerpt::excerpt;
-use crate::domain::ai::stored_configs::registry_document::{
+use crate::domain::config::omissions::{Omission, OmissionReason};
+use crate::domain::operation::registry_document::{
     MAX_NAME_CHARS, RegistryDocument, STORED_MEMORY,
 };
-use crate::domain::config::omissions::{Omission, OmissionReason};
 
 /// Maximum number of missing documents that are reported for one index.
 const MAX_MISSING: usize = 20;

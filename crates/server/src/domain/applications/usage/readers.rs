@@ -12,7 +12,7 @@ use super::observation::Observation;
 use super::record::UsageRecord;
 use super::{QUERY_TIMEOUT, Usage};
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::peer_query::{
     LastUsesParams, PeerMethod, PeerQuery, PeerResponses, ReadersParams, UsageQuery,
 };

@@ -11,7 +11,7 @@ use super::names::{is_boolean, looks_generated, segments};
 use super::rules::SecretRules;
 use crate::document::error::UnreadableContent;
 use crate::document::flat::{FlatContent, FlatKey, FlatValue};
-use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
+use crate::domain::operation::registry_document::RegistryDocument;
 use crate::platform::cpu_timer::CpuTimer;
 
 /// Maximum CPU time for matching against the rules, whose cost depends on their patterns.

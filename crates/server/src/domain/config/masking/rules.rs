@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::names;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::glob;
-use crate::domain::rule_patterns::{ConfigPattern, InvalidPattern, check_paths};
+use crate::domain::operation::rule_patterns::{ConfigPattern, InvalidPattern, check_paths};
 
 /// Maximum number of patterns in each list.
 const MAX_PATTERNS: usize = 100;

@@ -13,9 +13,9 @@ use super::past_state::PastState;
 use super::plan::{RestoreOperation, RestorePlan, RestoreScope};
 use crate::auth::{Action, Caller};
 use crate::domain::ai::stored_configs::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
-use crate::domain::config::kind::ConfigKind;
 use crate::domain::config::omissions::{self, Omission, STAYS_ACTIVE};
 use crate::domain::config::write_report::endpoint_gap;
+use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The effect of a restore on a gray release that was stopped after the target.

@@ -4,9 +4,9 @@ use std::str::FromStr;
 
 use serde_json::{Map, Value};
 
-use super::super::{NamingCode, NamingError};
 use super::{CheckIntervals, Switches};
 use crate::codec::form::{MAX_LIST_ITEMS, is_long_list};
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 
 /// An invalid switch value.
 #[derive(Debug, thiserror::Error)]

@@ -10,8 +10,8 @@ use super::fields::parse_json;
 use super::stored::NamespacePolicy;
 use crate::auth::{Action, Caller, ResourceKind};
 use crate::codec::glob::{matches, overlap};
-use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::registry_document::RegistryDocument;
 
 /// The rules that can match a caller's configs, in order, and the freezes to which they are subject.
 #[derive(Debug, Serialize)]

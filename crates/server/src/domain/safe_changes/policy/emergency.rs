@@ -7,9 +7,9 @@ use quorate_core::model::kv::KvOp;
 use quorate_raft::node::Node;
 
 use super::parser::{MAX_REASON_CHARS, is_valid_reason};
-use super::violation::ConfigPath;
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
 use crate::auth::{Administer, Allowed};
+use crate::domain::operation::policy_violation::ConfigPath;
 use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::platform::clock;
 

@@ -15,8 +15,8 @@ use super::fields::parse_json;
 use super::freeze_end;
 use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
-use super::violation::{DirectWrite, PolicyViolation};
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::policy_violation::{DirectWrite, PolicyViolation};
 use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::safe_changes::strategy::Strategy;
 

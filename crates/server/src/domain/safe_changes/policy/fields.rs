@@ -9,30 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::excerpt::excerpt;
-
-/// The reason a policy is invalid.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field}{}{reason}", if field.is_empty() { "" } else { ": " })]
-pub struct InvalidPolicy {
-    /// The path of the field, such as `rules[0].approvals`. Empty for the whole document.
-    pub(crate) field: String,
-    pub(crate) reason: String,
-    /// The position of a JSON syntax error.
-    pub(crate) position: Option<TextPosition>,
-}
-
-/// A line and a column, both starting at 1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TextPosition {
-    pub(crate) line: usize,
-    pub(crate) column: usize,
-}
-
-impl InvalidPolicy {
-    pub(crate) fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { field: field.into(), reason: reason.into(), position: None }
-    }
-}
+use crate::domain::operation::policy_violation::{InvalidPolicy, TextPosition};
 
 /// Parses JSON that may start with a byte order mark. A repeated field is an error, because a
 /// reviewer could read the first value while the last one takes effect.

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use chrono::Weekday;
 
+use crate::domain::operation::policy_violation::ActiveFreeze;
+
 const MINUTE_MS: u64 = 60_000;
 const DAY_MINUTES: u64 = 24 * 60;
 const WEEK_MS: u64 = 7 * DAY_MINUTES * MINUTE_MS;
@@ -26,14 +28,6 @@ pub enum FreezeWindow {
     Dated { from_ms: u64, until_ms: u64 },
     /// A period in every week. It starts `start_ms` after Monday 00:00 UTC.
     Weekly { start_ms: u64, length_ms: u64 },
-}
-
-/// A freeze that is in effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ActiveFreeze {
-    pub(crate) reason: String,
-    /// The first time that no freeze covers, in Unix milliseconds.
-    pub(crate) until_ms: u64,
 }
 
 impl FreezeWindow {

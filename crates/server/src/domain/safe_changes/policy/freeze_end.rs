@@ -9,7 +9,7 @@ use super::document::PolicyDocument;
 use super::freeze::{self, Freeze};
 use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
-use super::violation::PolicyViolation;
+use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The type of the event for a freeze that was ended early.

@@ -14,10 +14,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::document::{PolicyDocument, PolicyRule};
-use super::fields::{InvalidPolicy, PolicyObject, parse_json};
+use super::fields::{PolicyObject, parse_json};
 use super::freeze::{Freeze, FreezeWindow, parse_utc_offset};
 use crate::codec::time::rfc3339_ms;
-use crate::domain::rule_patterns::{NAME_PATTERN, is_name_pattern};
+use crate::domain::operation::policy_violation::InvalidPolicy;
+use crate::domain::operation::rule_patterns::{NAME_PATTERN, is_name_pattern};
 use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 use crate::domain::safe_changes::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
 

@@ -13,11 +13,12 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 
 use super::document::PolicyDocument;
-use super::fields::InvalidPolicy;
-use super::freeze::{self, ActiveFreeze};
+use super::freeze;
 use super::parser::{built_in_strategies, parse_stored};
-use super::violation::{DirectWrite, PolicyViolation};
-use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::config_kind::ConfigKind;
+use crate::domain::operation::policy_violation::ActiveFreeze;
+use crate::domain::operation::policy_violation::InvalidPolicy;
+use crate::domain::operation::policy_violation::{DirectWrite, PolicyViolation};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::safe_changes::strategy::Strategy;
 

@@ -26,6 +26,7 @@ use crate::codec::excerpt::excerpt;
 use crate::domain::config::{atomic_changes, resolve_type};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
+use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::{
     DELIVERY_LEVEL, check_level, check_quota, compare_and_set, reply_to_result,
 };
@@ -34,7 +35,6 @@ use crate::domain::safe_changes::integrations::endpoint::find_for_namespace;
 use crate::domain::safe_changes::policy::enforce::check_policy_level;
 use crate::domain::safe_changes::policy::freeze_end;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::policy::violation::PolicyViolation;
 use crate::domain::safe_changes::strategy::{STANDARD, Strategy};
 
 /// Maximum size of a rollout's encoded changes.

@@ -4,7 +4,7 @@ use super::progress::RolloutState;
 use crate::auth::Denied;
 use crate::auth::authorization::reviewer::ReviewError;
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::policy::violation::PolicyViolation;
+use crate::domain::operation::policy_violation::PolicyViolation;
 
 /// The reason an operation on a rollout failed.
 #[derive(Debug, thiserror::Error)]

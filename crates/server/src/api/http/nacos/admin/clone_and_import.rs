@@ -20,13 +20,13 @@ use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::excerpt::{excerpt, limit_message};
 use crate::codec::form::FormParams;
 use crate::domain::config::bulk::{self, BulkError, BulkOutcome, ConflictPolicy};
-use crate::domain::config::kind::{BulkOperation, ConfigKind};
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::search::{self, SearchHit};
 use crate::domain::config::{
     PublishRequest, check_fields, clone_metadata, into_change_items, write_report,
 };
 use crate::domain::namespace;
+use crate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::BudgetPermit;
 use crate::platform::request_tenant;

@@ -13,9 +13,8 @@ use super::super::envelope::{ApiError, ApiVersion, ResultCode};
 use super::{NamingRequest, bare};
 use crate::api::http::response::{Response, TEXT, respond};
 use crate::auth::{Action, Area, RequiredAccess};
-use crate::domain::discovery::{
-    InstanceLocation, NamingError, health_update, publishers, services, switches,
-};
+use crate::domain::discovery::{InstanceLocation, health_update, publishers, services, switches};
+use crate::domain::operation::naming_error::NamingError;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::cpu_stats;
 use crate::telemetry::logging;

@@ -14,7 +14,7 @@ use crate::api::params::naming as check;
 use crate::codec::boolean;
 use crate::codec::excerpt::excerpt;
 use crate::codec::form::FormParams;
-use crate::domain::discovery::{NamingCode, NamingError};
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 
 const PUBLIC: &str = "public";
 const DEFAULT_GROUP: &str = "DEFAULT_GROUP";

@@ -19,7 +19,8 @@ use crate::domain::Page;
 use crate::domain::discovery::checker::CheckerSpec;
 use crate::domain::discovery::records::{Checker, Cluster, Selector, ServiceSettings};
 use crate::domain::discovery::services::{self, ServiceOptions};
-use crate::domain::discovery::{NamingCode, NamingError, subscribe};
+use crate::domain::discovery::subscribe;
+use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::peer_query::NodeScope;
 use crate::domain::operation::scan_cancellation::Cancellation;
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
-use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::config_kind::ConfigKind;
 
 /// A parameter. It is optional and in the query, unless a method changes that.
 pub(crate) struct Param {

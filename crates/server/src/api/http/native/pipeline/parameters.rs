@@ -13,7 +13,7 @@ use crate::api::state::App;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::document::key_name::KeyName;
 use crate::domain::config::await_consistency;
-use crate::domain::config::kind::ConfigKind;
+use crate::domain::operation::config_kind::ConfigKind;
 
 /// The query parameters of a request.
 pub(crate) struct QueryParameters<'a>(pub(crate) FormParams<'a>);

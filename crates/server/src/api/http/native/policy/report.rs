@@ -9,16 +9,16 @@ use quorate_raft::node::Node;
 use serde::Serialize;
 
 use crate::auth::{Action, Caller};
+use crate::domain::operation::policy_violation::ActiveFreeze;
+use crate::domain::operation::policy_violation::DirectWrite;
+use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::rule_patterns::unmatched;
+use crate::domain::operation::rule_patterns::unmatched;
 use crate::domain::safe_changes::policy::applicable::ApplicablePolicy;
 use crate::domain::safe_changes::policy::document::PolicyDocument;
-use crate::domain::safe_changes::policy::fields::InvalidPolicy;
-use crate::domain::safe_changes::policy::freeze::ActiveFreeze;
 use crate::domain::safe_changes::policy::freeze_end;
 use crate::domain::safe_changes::policy::parser::parse_new;
 use crate::domain::safe_changes::policy::stored::{NamespacePolicy, Protection};
-use crate::domain::safe_changes::policy::violation::DirectWrite;
 use crate::domain::safe_changes::rollout::affected;
 use crate::domain::safe_changes::strategy::Strategy;
 

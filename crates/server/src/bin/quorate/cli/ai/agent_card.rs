@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use quorate::codec::form::encoded;
 use quorate::domain::ai::agent::card::AgentCard;
 use quorate::domain::ai::agent::index::AgentVersion;
-use quorate::domain::ai::stored_configs::registry_document::{
+use quorate::domain::operation::registry_document::{
     RegistryDocument, encode_name, encode_version,
 };
 use serde::Deserialize;

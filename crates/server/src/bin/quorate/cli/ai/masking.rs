@@ -1,9 +1,9 @@
 //! Masks the documents of MCP servers and agents that the CLI prints.
 
 use anyhow::Result;
-use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::masking::ConfigMasking;
 use quorate::domain::config::masking::view::mask_mcp_document;
+use quorate::domain::operation::registry_document::RegistryDocument;
 use serde_json::Value;
 
 use super::registry::namespace;

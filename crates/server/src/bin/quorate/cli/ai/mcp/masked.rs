@@ -1,8 +1,8 @@
 //! Masks the credentials of an MCP server if its documents are masked as configurations.
 
 use anyhow::Result;
-use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::masking::view::PLACEHOLDER;
+use quorate::domain::operation::registry_document::RegistryDocument;
 use serde_json::{Value, json};
 
 use super::view::McpDetailView;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate::domain::ai::stored_configs::registry_document::encode_version;
+use quorate::domain::operation::registry_document::encode_version;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};

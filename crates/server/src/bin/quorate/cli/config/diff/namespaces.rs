@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
-use quorate::domain::config::kind::ConfigKind;
 use quorate::domain::config::profile_pairs::ProfilePairs;
+use quorate::domain::operation::config_kind::ConfigKind;
 use serde::Serialize;
 
 use super::masked_diff::StoredSide;

@@ -9,7 +9,6 @@ use quorate::api::native_types::restore::{
 };
 use quorate::codec::date::iso8601;
 use quorate::domain::ai::stored_configs::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
-use quorate::domain::config::kind::ConfigKind;
 use quorate::domain::config::masking::NamespaceSecrets;
 use quorate::domain::config::omissions::{Omission, mark_withdrawn};
 use quorate::domain::config::restore::leftovers::{NOT_RESTARTED, grays_at};
@@ -20,6 +19,7 @@ use quorate::domain::config::restore::plan::{
     RestoreChange, RestoreOperation, RestoreScope, invalid_version,
 };
 use quorate::domain::config::restore::version::RestoredVersion;
+use quorate::domain::operation::config_kind::ConfigKind;
 use quorate_core::content::Md5;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 use quorate_core::store::State;

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
-use quorate::domain::ai::stored_configs::registry_document::RegistryDocument;
 use quorate::domain::config::dubbo::is_published_by_dubbo;
-use quorate::domain::config::kind::{BulkOperation, ConfigKind};
 use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
+use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
+use quorate::domain::operation::registry_document::RegistryDocument;
 use quorate::domain::safe_changes::rollout::record::PlannedOperation;
 
 use super::apply_plan::ApplyPlan;

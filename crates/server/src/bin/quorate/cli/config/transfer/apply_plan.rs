@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::domain::config::dubbo::is_published_by_dubbo;
-use quorate::domain::config::kind::BulkOperation;
 use quorate::domain::config::omissions::{Omission, OmissionReason};
+use quorate::domain::operation::config_kind::BulkOperation;
 use serde::Serialize;
 
 use super::base::{BaseCheck, Conflict};

@@ -6,7 +6,7 @@ use anyhow::Result;
 use quorate::api::params::is_longer;
 use quorate::codec::form::encoded;
 use quorate::domain::ai::stored_configs::registry_check::{check_replacement, is_invalid};
-use quorate::domain::config::kind::{BulkOperation, ConfigKind};
+use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};
 

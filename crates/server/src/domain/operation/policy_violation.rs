@@ -4,8 +4,6 @@ use std::fmt;
 
 use quorate_core::key::GroupKey;
 
-use super::fields::InvalidPolicy;
-use super::freeze::ActiveFreeze;
 use crate::codec::date::iso8601;
 
 /// The reason a namespace's policy blocks a change.
@@ -67,6 +65,38 @@ pub enum PolicyViolation {
     EndsFreeze { namespace: String, until_ms: u64 },
 }
 
+/// The reason a policy is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{field}{}{reason}", if field.is_empty() { "" } else { ": " })]
+pub struct InvalidPolicy {
+    /// The path of the field, such as `rules[0].approvals`. Empty for the whole document.
+    pub(crate) field: String,
+    pub(crate) reason: String,
+    /// The position of a JSON syntax error.
+    pub(crate) position: Option<TextPosition>,
+}
+
+/// A line and a column, both starting at 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TextPosition {
+    pub(crate) line: usize,
+    pub(crate) column: usize,
+}
+
+impl InvalidPolicy {
+    pub(crate) fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { field: field.into(), reason: reason.into(), position: None }
+    }
+}
+
+/// A freeze that is in effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ActiveFreeze {
+    pub(crate) reason: String,
+    /// The first time that no freeze covers, in Unix milliseconds.
+    pub(crate) until_ms: u64,
+}
+
 /// The kind of write that a policy checks. It determines the next step in the error message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DirectWrite {
@@ -95,7 +125,7 @@ impl DirectWrite {
 }
 
 /// Displays a key as the CLI names it: `NAMESPACE/GROUP/DATA-ID`.
-pub(super) struct ConfigPath<'a>(pub(super) &'a GroupKey);
+pub(crate) struct ConfigPath<'a>(pub(crate) &'a GroupKey);
 
 impl fmt::Display for ConfigPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,7 +7,7 @@
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 
 use crate::auth::permissions::{MIGRATION_DATA_ID, RULES_GROUP};
-use crate::domain::ai::stored_configs::registry_document::RegistryDocument;
+use crate::domain::operation::registry_document::RegistryDocument;
 
 /// The kind of data that a config holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

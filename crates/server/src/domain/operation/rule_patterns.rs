@@ -5,7 +5,7 @@ use quorate_core::key::{NamespaceId, is_key_character};
 use quorate_core::model::policy::is_policy_key;
 use serde::Deserialize;
 
-use super::operation::query_snapshot::QuerySnapshot;
+use super::query_snapshot::QuerySnapshot;
 use crate::auth::Caller;
 use crate::codec::excerpt::excerpt;
 use crate::codec::glob::matches;

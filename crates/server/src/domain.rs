@@ -16,6 +16,7 @@ pub mod applications;
 pub mod cluster;
 pub mod config;
 pub mod discovery;
+pub mod events;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub mod operation;

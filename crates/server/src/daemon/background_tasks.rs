@@ -10,13 +10,12 @@ use crate::api::grpc::Server;
 use crate::api::state::App;
 use crate::domain::access::{audit, maintenance, oidc_refresh};
 use crate::domain::ai::mcp::direct_sync;
-use crate::domain::cluster::{
-    after_restore, backup, capacity_alarms, invalidation, traffic_history,
-};
+use crate::domain::cluster::{after_restore, backup, capacity_alarms, traffic_history};
 use crate::domain::discovery::timeline::ServiceTimeline;
 use crate::domain::discovery::{
     health_check, metadata_gc, notify, outage_monitor, state as naming_state, udp_push,
 };
+use crate::domain::events::invalidation;
 use crate::domain::lock;
 use crate::domain::safe_changes::integrations::supervisor;
 use crate::domain::safe_changes::rollout::controller;

@@ -5,8 +5,7 @@
 //! - [`health`], [`problems`]: the quorum, and the problems on Overview and in `quorate doctor`.
 //! - [`capacity_alarms`]: the alarms for resources that all namespaces share.
 //! - [`grpc_connections`]: the queries that inspect and move each node's gRPC connections.
-//! - [`invalidation`], [`resource_counts`], [`traffic_history`]: the console's reloads, totals and
-//!   the last hour's traffic.
+//! - [`resource_counts`], [`traffic_history`]: the console's totals and the last hour's traffic.
 
 pub mod after_restore;
 pub mod backup;
@@ -14,7 +13,6 @@ pub(crate) mod capacity_alarms;
 pub(crate) mod encryption;
 pub(crate) mod grpc_connections;
 pub(crate) mod health;
-pub(crate) mod invalidation;
 pub(crate) mod problems;
 pub mod resource_counts;
 pub(crate) mod traffic_history;

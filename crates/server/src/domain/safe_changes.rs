@@ -6,9 +6,7 @@
 //! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - `retention`: selects the events and ended rollouts to remove.
 
-pub mod events;
 pub mod integrations;
 pub mod policy;
-mod retention;
 pub mod rollout;
 pub mod strategy;

@@ -12,11 +12,11 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
     WriteMode, check_level, is_conflict, predict_reply, propose_in_turn, reply_to_result,
 };
-use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::domain::safe_changes::policy::enforce::{
     PolicyDecision, PolicyOverride, WrittenPart, decide_current, involves_policy, parts,
 };

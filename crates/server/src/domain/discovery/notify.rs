@@ -10,7 +10,7 @@ use quorate_core::naming::ServiceKey;
 use tokio::time::{Instant, sleep_until};
 
 use super::state::Naming;
-use crate::domain::cluster::invalidation::InvalidationSubject;
+use crate::domain::events::invalidation::InvalidationSubject;
 
 /// The minimum merge window per byte of the list, which allows each subscriber 1 MB/s per service.
 const WINDOW_PER_BYTE: Duration = Duration::from_micros(1);

@@ -23,13 +23,13 @@ use super::records::Service;
 use super::state::Naming;
 use super::verdict::ServiceFacts;
 use super::{records, services, write_kv};
-use crate::domain::cluster::invalidation::InvalidationSubject;
+use crate::domain::events::event::EventService;
+use crate::domain::events::invalidation::InvalidationSubject;
+use crate::domain::events::ring;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::operation::turns::in_turns;
-use crate::domain::safe_changes::events::event::EventService;
-use crate::domain::safe_changes::events::ring;
 use crate::platform::blocking;
 use crate::platform::clock;
 

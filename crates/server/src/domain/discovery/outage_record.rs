@@ -6,7 +6,7 @@ use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
 use super::records::{self, Versioned};
-use crate::domain::safe_changes::events::event::EventService;
+use crate::domain::events::event::EventService;
 
 const PREFIX: &str = "outage\u{2}";
 

@@ -24,7 +24,7 @@ use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
-use crate::domain::cluster::invalidation::InvalidationLog;
+use crate::domain::events::invalidation::InvalidationLog;
 use crate::domain::operation::naming_error::NamingError;
 use crate::platform::address_filter::AddressFilter;
 use crate::platform::cpu_stats::CpuUsage;

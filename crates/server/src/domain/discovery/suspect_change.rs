@@ -6,8 +6,8 @@ use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::shell;
+use crate::domain::events::ring;
 use crate::domain::operation::config_name::ConfigName;
-use crate::domain::safe_changes::events::ring;
 use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
 use crate::platform::clock;
 

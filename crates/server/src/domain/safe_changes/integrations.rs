@@ -37,8 +37,8 @@ use quorate_raft::node::Node;
 use self::outbound::OutboundClients;
 use self::pacing::EndpointPacer;
 use self::secrets::SecretCipher;
-use super::events::authors::AuthorCache;
 use crate::auth::AuthSettings;
+use crate::domain::events::authors::AuthorCache;
 use crate::platform::address_filter::AddressFilter;
 
 /// This node's state for outbound requests and for reading the event feed.

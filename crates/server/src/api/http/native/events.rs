@@ -22,10 +22,10 @@ use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigEvent, EventList};
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::domain::cluster::invalidation::{
+use crate::domain::config::long_poll::{self, HoldError};
+use crate::domain::events::invalidation::{
     InvalidationBatch, InvalidationCursor, POLL_INTERVAL, StaleList,
 };
-use crate::domain::config::long_poll::{self, HoldError};
 
 /// Default and maximum wait, in milliseconds.
 const WAIT_LIMITS_MS: (usize, usize) = (30_000, 60_000);

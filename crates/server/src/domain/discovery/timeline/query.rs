@@ -14,10 +14,10 @@ use super::unconfirmed::remove_refuted;
 use crate::auth::{Action, Allowed, Caller, Read};
 use crate::domain::discovery::state::Naming;
 use crate::domain::discovery::{failed_starts, outages, services};
+use crate::domain::events::event::EventService;
+use crate::domain::events::ring;
 use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
-use crate::domain::safe_changes::events::event::EventService;
-use crate::domain::safe_changes::events::ring;
 
 /// Maximum number of events in a response.
 pub const MAX_LISTED_EVENTS: usize = 10_000;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::chat_message::{ChatSummary, chat_text};
-use crate::domain::safe_changes::events::cursor::FeedCursor;
-use crate::domain::safe_changes::events::event::{FeedEvent, GAP};
+use crate::domain::events::cursor::FeedCursor;
+use crate::domain::events::event::{FeedEvent, GAP};
 
 /// Time for which a service event waits for those of the process's other services, which several
 /// checks of the outage monitor may announce.
@@ -114,9 +114,7 @@ impl ChatBacklog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::safe_changes::events::event::{
-        EventService, SERVICE_DOWN, SERVICE_RECOVERED,
-    };
+    use crate::domain::events::event::{EventService, SERVICE_DOWN, SERVICE_RECOVERED};
 
     fn add(backlog: &mut ChatBacklog, revision: u64, event: &FeedEvent) {
         if !backlog.combine(event) {

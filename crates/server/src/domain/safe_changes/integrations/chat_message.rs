@@ -10,10 +10,10 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 
 use crate::codec::date::iso8601;
-use crate::domain::operation::config_name::ConfigName;
-use crate::domain::safe_changes::events::event::{
+use crate::domain::events::event::{
     CONFIG_CHANGED, FeedEvent, GAP, SERVICE_DOWN, SERVICE_RECOVERED,
 };
+use crate::domain::operation::config_name::ConfigName;
 use crate::domain::safe_changes::policy::stored::NamespacePolicy;
 use crate::platform::clock;
 
@@ -290,7 +290,7 @@ fn continues_host_name(rest: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::safe_changes::events::event::EventService;
+    use crate::domain::events::event::EventService;
 
     fn event(kind: &str, text: &str, configs: usize) -> FeedEvent {
         let (namespace, group) = ("prod".to_owned(), "G".to_owned());

@@ -28,12 +28,12 @@ use super::webhook_api::DeliveryCause;
 use super::{Integrations, endpoint};
 use crate::auth::credentials::tokens::random_id;
 use crate::codec::date::iso8601;
+use crate::domain::events::event::FeedEvent;
+use crate::domain::events::filter::FeedFilter;
+use crate::domain::events::reader::{FeedReader, FeedStep};
+use crate::domain::events::wait::wait_for_write;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::update_kv;
-use crate::domain::safe_changes::events::event::FeedEvent;
-use crate::domain::safe_changes::events::filter::FeedFilter;
-use crate::domain::safe_changes::events::reader::{FeedReader, FeedStep};
-use crate::domain::safe_changes::events::wait::wait_for_write;
 use crate::platform::clock;
 
 /// The released log target, which operators' filters name.

@@ -14,8 +14,8 @@ use super::headers::parse_headers;
 use super::masked_url::{MASK, mask_url};
 use super::records::{self, IntegrationRecord, NamedRecord};
 use crate::codec::glob;
+use crate::domain::events::filter::check_pattern;
 use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
-use crate::domain::safe_changes::events::filter::check_pattern;
 use crate::platform::http_client::Url;
 
 const MAX_URL_BYTES: usize = 2048;

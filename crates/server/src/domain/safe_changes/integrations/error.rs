@@ -1,8 +1,8 @@
 //! Errors of endpoint and webhook operations. No message contains a URL, a response body or a secret.
 
 use crate::codec::excerpt::excerpt;
+use crate::domain::events::filter::FilterError;
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::events::filter::FilterError;
 use crate::platform::http_client::HttpError;
 
 /// The reason a request to an endpoint failed.

@@ -16,9 +16,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::Integrations;
 use super::delivery::{self, RAFT_TIMEOUT};
 use super::webhook_api::{WebhookState, WebhookSummary};
+use crate::domain::events::ring::{RING_LIMITS, trim_writes};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::update_kv;
-use crate::domain::safe_changes::events::ring::{RING_LIMITS, trim_writes};
 use crate::platform::clock;
 use crate::telemetry::metrics::Metrics;
 

@@ -17,10 +17,10 @@ use super::records::{self, IntegrationRecord, NamedRecord};
 use super::signature::{generate_secret, parse_secret};
 use super::webhook_api::{DeliveryCause, WebhookRequest, WebhookState, WebhookSummary};
 use crate::auth::Caller;
+use crate::domain::events::cursor::{EventId, FeedCursor};
+use crate::domain::events::filter::{FeedConsumer, FeedFilter};
+use crate::domain::events::reader::{FeedReader, FeedStep};
 use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
-use crate::domain::safe_changes::events::cursor::{EventId, FeedCursor};
-use crate::domain::safe_changes::events::filter::{FeedConsumer, FeedFilter};
-use crate::domain::safe_changes::events::reader::{FeedReader, FeedStep};
 use crate::platform::clock;
 
 /// Time after a rotation for which requests are also signed with the previous secret.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::chat::WebhookFormat;
-use crate::domain::safe_changes::events::filter::FeedFilter;
+use crate::domain::events::filter::FeedFilter;
 
 /// The body of `PUT /quorate/v1/webhooks/{name}`.
 #[derive(Serialize, Deserialize)]

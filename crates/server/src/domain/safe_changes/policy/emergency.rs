@@ -9,8 +9,8 @@ use quorate_raft::node::Node;
 use super::parser::{MAX_REASON_CHARS, is_valid_reason};
 use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
 use crate::auth::{Administer, Allowed};
+use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::policy_violation::ConfigPath;
-use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::platform::clock;
 
 /// The action in the audit record of a bypass.

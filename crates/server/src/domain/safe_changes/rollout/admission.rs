@@ -11,8 +11,8 @@ use quorate_raft::node::Node;
 
 use super::error::RolloutError;
 use super::storage::{self, MAX_PHASE_BYTES, RolloutPhase};
+use crate::domain::events::retention::namespace_of;
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::safe_changes::retention::namespace_of;
 
 const fn capacity(shared: u64, reserve: u64) -> SharedCapacity {
     SharedCapacity { shared, reserve, total: 4 * shared, retention: Duration::ZERO }

@@ -24,13 +24,13 @@ use crate::auth::{Allowed, Caller, Write};
 use crate::codec::date::iso8601;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::{atomic_changes, resolve_type};
+use crate::domain::events::ring;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::{
     DELIVERY_LEVEL, check_level, check_quota, compare_and_set, reply_to_result,
 };
-use crate::domain::safe_changes::events::ring;
 use crate::domain::safe_changes::integrations::endpoint::find_for_namespace;
 use crate::domain::safe_changes::policy::enforce::check_policy_level;
 use crate::domain::safe_changes::policy::freeze_end;

@@ -14,8 +14,8 @@ use quorate_core::time::Revision;
 use super::gates::baseline::StepBaseline;
 use super::progress::RolloutState;
 use super::record::{PlannedChange, PlannedOperation, Rollout};
+use crate::domain::events::retention::{self, RetainedRecords};
 use crate::domain::operation::kv;
-use crate::domain::safe_changes::retention::{self, RetainedRecords};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::rollout::storage";

@@ -13,8 +13,8 @@ use super::record::{PlannedOperation, Rollout, RolloutCause, RolloutWaiver, Time
 use super::selection::StepSelection;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::{access, unstaged};
+use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::kv;
-use crate::domain::safe_changes::events::ring::{self, NewEvent};
 use crate::domain::safe_changes::policy::freeze_end;
 
 /// Maximum length of a rollout's timeline. The oldest entries after the first are dropped.

@@ -12,7 +12,7 @@ use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, Response};
 use crate::api::native_types::integrations::{EndpointList, WebhookList};
 use crate::codec::json_body;
-use crate::domain::safe_changes::events::filter::FilterError;
+use crate::domain::events::filter::FilterError;
 use crate::domain::safe_changes::integrations::delivery::TestDelivery;
 use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
 use crate::domain::safe_changes::integrations::error::IntegrationError;

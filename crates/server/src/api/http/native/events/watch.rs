@@ -19,9 +19,9 @@ use crate::api::http::response::{EarlyResponse, Response, respond};
 use crate::api::state::App;
 use crate::codec::form::{Form, FormParams};
 use crate::domain::config::long_poll;
-use crate::domain::safe_changes::events::cursor::EventId;
-use crate::domain::safe_changes::events::filter::FeedFilter;
-use crate::domain::safe_changes::events::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
+use crate::domain::events::cursor::EventId;
+use crate::domain::events::filter::FeedFilter;
+use crate::domain::events::watch::{FeedWatch, WatchEnd, WatchItem, WatchStartError};
 
 static EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
 /// The header that stops nginx from buffering the stream.
@@ -134,7 +134,7 @@ impl Drop for OpenStream {
 #[cfg(test)]
 pub(crate) mod docs {
     use crate::api::http::native::openapi::prelude::*;
-    use crate::domain::safe_changes::events::event::FeedEvent;
+    use crate::domain::events::event::FeedEvent;
 
     pub(crate) fn open() -> OperationSpec {
         OperationSpec::new(Tag::Events, "watchEvents", "Stream events as server-sent events")

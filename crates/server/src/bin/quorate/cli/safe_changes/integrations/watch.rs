@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use hyper::StatusCode;
 use quorate::api::native_types::config::ConfigName;
-use quorate::domain::safe_changes::events::event::FeedEvent;
+use quorate::domain::events::event::FeedEvent;
 use quorate::platform::http_client::HttpResponse;
 use tokio::time::{sleep, timeout};
 

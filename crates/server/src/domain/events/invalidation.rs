@@ -1,5 +1,5 @@
 //! Invalidations tell the console's pages which configs and services to reload. They carry no
-//! content, and are unrelated to the [events](crate::domain::safe_changes::events) of watches and webhooks.
+//! content, and are unrelated to the [events](crate::domain::events) of watches and webhooks.
 //!
 //! Config changes come from the history, which is the same on every node. All other changes are
 //! recorded here: for each [`InvalidationSubject`], the sequence number of its last change. A page that

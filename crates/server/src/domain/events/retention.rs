@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 /// Returns the first `namespace` field of a record that this server has serialized. Searching for
 /// it is much faster than parsing the record. No string can contain the pattern's unescaped quotes.
-pub(super) fn namespace_of(json: &[u8]) -> String {
+pub(crate) fn namespace_of(json: &[u8]) -> String {
     const FIELD: &[u8] = br#""namespace":"#;
     let start = json.windows(FIELD.len()).position(|window| window == FIELD);
     let value = start.and_then(|start| json.get(start + FIELD.len()..)).unwrap_or_default();
@@ -15,11 +15,11 @@ pub(super) fn namespace_of(json: &[u8]) -> String {
 }
 
 /// The records of each namespace, oldest first, with their sizes.
-pub(super) type RetainedRecords<T> = BTreeMap<String, Vec<(T, usize)>>;
+pub(crate) type RetainedRecords<T> = BTreeMap<String, Vec<(T, usize)>>;
 
 /// Returns the oldest records of the largest namespaces, so that the rest fit in `max_bytes`, or if
 /// they already do, in `max_count`.
-pub(super) fn excess<T>(records: RetainedRecords<T>, max_count: usize, max_bytes: usize) -> Vec<T> {
+pub(crate) fn excess<T>(records: RetainedRecords<T>, max_count: usize, max_bytes: usize) -> Vec<T> {
     let count: usize = records.values().map(Vec::len).sum();
     let bytes: usize = records.values().flatten().map(|(_, bytes)| bytes).sum();
     let selected = if bytes > max_bytes {

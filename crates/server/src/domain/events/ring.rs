@@ -15,8 +15,8 @@ use quorate_core::time::Revision;
 use serde::{Deserialize, Serialize};
 
 use super::event::{EventService, SERVICE_DOWN, SERVICE_RECOVERED};
+use crate::domain::events::retention::{self, RetainedRecords};
 use crate::domain::operation::kv::put;
-use crate::domain::safe_changes::retention::{self, RetainedRecords};
 use crate::platform::clock;
 
 /// Maximum length of an event's reason, in characters.

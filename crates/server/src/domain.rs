@@ -20,6 +20,7 @@ pub mod events;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub mod operation;
+pub mod policy;
 #[cfg(test)]
 mod released_queries;
 #[cfg(test)]

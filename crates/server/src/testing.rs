@@ -87,6 +87,8 @@ pub mod properties {
 
 /// The rollout state machine, for the simulation.
 pub mod rollout {
+    pub use crate::domain::policy::strategy::step::{OnUnknown, RolloutStep, StepSelector};
+    pub use crate::domain::policy::strategy::timing::RolloutTiming;
     pub use crate::domain::safe_changes::rollout::decision::{
         DecisionContext, SampleHistory, SampleSummary, SampleVerdict, StartConditions,
         StartDecision, StepDecision, WaitReason, decide_start, decide_step,
@@ -95,6 +97,4 @@ pub mod rollout {
     pub use crate::domain::safe_changes::rollout::progress::{
         CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
     };
-    pub use crate::domain::safe_changes::strategy::step::{OnUnknown, RolloutStep, StepSelector};
-    pub use crate::domain::safe_changes::strategy::timing::RolloutTiming;
 }

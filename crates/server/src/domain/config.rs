@@ -56,9 +56,9 @@ pub(crate) use self::request::{
 };
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::is_conflict;
-use super::safe_changes::policy::emergency::Emergency;
-use super::safe_changes::policy::enforce::PolicyOverride;
 use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
+use crate::domain::policy::emergency::Emergency;
+use crate::domain::policy::enforce::PolicyOverride;
 
 /// The consistency level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

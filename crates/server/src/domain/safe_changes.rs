@@ -7,6 +7,4 @@
 //! - `retention`: selects the events and ended rollouts to remove.
 
 pub mod integrations;
-pub mod policy;
 pub mod rollout;
-pub mod strategy;

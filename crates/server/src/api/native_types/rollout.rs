@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::config::ConfigName;
 use crate::domain::config::masking::ContentDiff;
 use crate::domain::config::redelivery::RedeliveryOffer;
+use crate::domain::policy::strategy::Strategy;
 use crate::domain::safe_changes::rollout::actions::RolloutAction;
 use crate::domain::safe_changes::rollout::decision::WaitReason;
 use crate::domain::safe_changes::rollout::gates::report::{ClientsByVersion, GateResult};
@@ -13,7 +14,6 @@ use crate::domain::safe_changes::rollout::query::MetadataChange;
 use crate::domain::safe_changes::rollout::record::{
     PlannedChange, PlannedOperation, RolloutCause, TimelineEntry, UserAndTime,
 };
-use crate::domain::safe_changes::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/rollouts`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

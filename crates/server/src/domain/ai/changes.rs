@@ -19,8 +19,8 @@ use crate::auth::{Administer, AiName, Allowed, Caller, Write};
 use crate::domain::config::propose::propose_or_bypass;
 use crate::domain::config::{atomic_changes, check_fields, stored_metadata};
 use crate::domain::operation::error::Subject;
-use crate::domain::safe_changes::policy::emergency::Emergency;
-use crate::domain::safe_changes::policy::enforce::PolicyOverride;
+use crate::domain::policy::emergency::Emergency;
+use crate::domain::policy::enforce::PolicyOverride;
 use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyChoice};
 
 /// The name that an operation writes, its author and its deadline.

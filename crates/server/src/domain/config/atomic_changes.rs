@@ -24,8 +24,8 @@ use super::{
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::WriteMode;
-use crate::domain::safe_changes::policy::emergency::Emergency;
-use crate::domain::safe_changes::policy::enforce::PolicyOverride;
+use crate::domain::policy::emergency::Emergency;
+use crate::domain::policy::enforce::PolicyOverride;
 
 /// Maximum number of parts (publishes and deletions) in one atomic change. The state machine
 /// applies all of them in one step.

@@ -16,7 +16,7 @@ use super::propose::propose_config_write;
 use crate::auth::{Allowed, Write};
 use crate::domain::ai::stored_configs::registry_check;
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::safe_changes::policy::enforce::check_changes;
+use crate::domain::policy::enforce::check_changes;
 
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
 const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;

@@ -20,9 +20,9 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::is_conflict;
-use crate::domain::safe_changes::policy::fields::parse_json;
-use crate::domain::safe_changes::policy::parser::parse_freeze;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::policy::fields::parse_json;
+use crate::domain::policy::parser::parse_freeze;
+use crate::domain::policy::stored::NamespacePolicy;
 
 /// A valid freeze that is not over, in the JSON form of a policy.
 #[derive(Debug, Clone)]

@@ -17,10 +17,10 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
     WriteMode, check_level, is_conflict, predict_reply, propose_in_turn, reply_to_result,
 };
-use crate::domain::safe_changes::policy::enforce::{
+use crate::domain::policy::enforce::{
     PolicyDecision, PolicyOverride, WrittenPart, decide_current, involves_policy, parts,
 };
-use crate::domain::safe_changes::policy::freeze_end;
+use crate::domain::policy::freeze_end;
 
 /// Maximum number of attempts of a write whose policy keeps changing.
 const MAX_ATTEMPTS: usize = 8;

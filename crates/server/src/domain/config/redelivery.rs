@@ -23,7 +23,7 @@ use crate::domain::events::ring;
 use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::policy_violation::DirectWrite;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::safe_changes::rollout::origin;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 

@@ -50,7 +50,7 @@ use crate::document::readers;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::operation::rule_patterns::{ConfigPattern, InvalidPattern};
-use crate::domain::safe_changes::policy;
+use crate::domain::policy;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// The data ID of the config that holds a namespace's validation rules.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::shell;
 use crate::domain::events::ring;
 use crate::domain::operation::config_name::ConfigName;
-use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
+use crate::domain::policy::strategy::timing::REVERT_WINDOW_HOURS;
 use crate::platform::clock;
 
 /// A change that preceded a failure.

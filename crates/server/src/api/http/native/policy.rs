@@ -25,7 +25,7 @@ use crate::domain::config::freezes::{self, AddedFreeze, NewFreeze};
 use crate::domain::config::{await_consistency, read_note};
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::policy::stored::NamespacePolicy;
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 #[derive(Deserialize)]

@@ -14,7 +14,7 @@ use crate::domain::events::event::{
     CONFIG_CHANGED, FeedEvent, GAP, SERVICE_DOWN, SERVICE_RECOVERED,
 };
 use crate::domain::operation::config_name::ConfigName;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::policy::stored::NamespacePolicy;
 use crate::platform::clock;
 
 /// The type of the event that `webhook test` sends.

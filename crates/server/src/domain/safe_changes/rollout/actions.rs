@@ -30,9 +30,9 @@ use crate::domain::operation::propose::{
     require_level,
 };
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
-use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
+use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::policy::strategy::gate_spec::GateSpec;
+use crate::domain::policy::strategy::timing::REVERT_WINDOW_HOURS;
 
 /// Maximum number of approvals that a record stores.
 const MAX_APPROVALS: usize = 100;

@@ -14,7 +14,7 @@ use super::record::Rollout;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::Caller;
 use crate::domain::events::retention::namespace_of;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
+use crate::domain::policy::stored::NamespacePolicy;
 
 /// The pending rollouts that a withdrawal of access would affect.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

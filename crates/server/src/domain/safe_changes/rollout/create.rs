@@ -31,11 +31,11 @@ use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::{
     DELIVERY_LEVEL, check_level, check_quota, compare_and_set, reply_to_result,
 };
+use crate::domain::policy::enforce::check_policy_level;
+use crate::domain::policy::freeze_end;
+use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::policy::strategy::{STANDARD, Strategy};
 use crate::domain::safe_changes::integrations::endpoint::find_for_namespace;
-use crate::domain::safe_changes::policy::enforce::check_policy_level;
-use crate::domain::safe_changes::policy::freeze_end;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::strategy::{STANDARD, Strategy};
 
 /// Maximum size of a rollout's encoded changes.
 const MAX_CONTENT_BYTES: usize = 8 << 20;

@@ -7,8 +7,8 @@ use quorate_core::time::MonotonicTime;
 use serde::{Deserialize, Serialize};
 
 use super::progress::{PauseReason, RolloutProgress, RolloutState};
-use crate::domain::safe_changes::strategy::step::{OnUnknown, RolloutStep};
-use crate::domain::safe_changes::strategy::timing::{PASSING_SAMPLES, RolloutTiming};
+use crate::domain::policy::strategy::step::{OnUnknown, RolloutStep};
+use crate::domain::policy::strategy::timing::{PASSING_SAMPLES, RolloutTiming};
 
 /// Maximum number of running and paused rollouts in a namespace.
 pub(crate) const MAX_ACTIVE: usize = 20;

@@ -11,8 +11,8 @@ use super::decision::{
 };
 use super::record::{CauseCode, Rollout, RolloutCause};
 use super::storage::RolloutPhase;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::policy::strategy::timing::RolloutTiming;
 
 /// Returns the current context of a rollout.
 pub(super) fn decision_context(node: &Node, state: &State, rollout: &Rollout) -> DecisionContext {

@@ -20,7 +20,7 @@ use super::storage::{self, StoredRollout};
 use super::update::{DecidedTransition, RolloutUpdate};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{DELIVERY_LEVEL, is_conflict, propose};
-use crate::domain::safe_changes::strategy::step::cohort_rule;
+use crate::domain::policy::strategy::step::cohort_rule;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::rollout::driver";

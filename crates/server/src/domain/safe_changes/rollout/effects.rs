@@ -7,7 +7,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::{GrayRule, ROLLOUT};
 
 use super::progress::{RolloutProgress, RolloutState};
-use crate::domain::safe_changes::strategy::step::{RolloutStep, cohort_rule};
+use crate::domain::policy::strategy::step::{RolloutStep, cohort_rule};
 
 /// The content that a rollout ships, and its steps.
 #[derive(Debug, Clone, Copy)]

@@ -43,9 +43,9 @@ use super::selection::{SelectionContext, select};
 use super::storage::StoredRollout;
 use super::update::{DecidedTransition, RolloutUpdate};
 use super::watch::{StepWatch, WatchAction};
-use crate::domain::safe_changes::strategy::Strategy;
-use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::domain::policy::strategy::Strategy;
+use crate::domain::policy::strategy::gate_spec::GateSpec;
+use crate::domain::policy::strategy::timing::RolloutTiming;
 
 const INTERVAL: u64 = 5;
 const TIMING: RolloutTiming = RolloutTiming { interval: Duration::from_secs(INTERVAL) };

@@ -1,6 +1,6 @@
 //! The gates of a staged rollout: checks that decide whether it advances, waits or rolls back.
 //!
-//! - [`report`]: the results of the gates, which [`crate::domain::safe_changes::strategy::gate_spec`] defines.
+//! - [`report`]: the results of the gates, which [`crate::domain::policy::strategy::gate_spec`] defines.
 //! - [`listeners`], [`instances`]: the clients that one node reports.
 //! - [`sample`], [`baseline`]: the clients on all nodes, now and at the start of a step.
 //! - [`roster`], [`stops`]: a config's clients over the whole rollout, and one application's losses.

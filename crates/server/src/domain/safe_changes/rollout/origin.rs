@@ -11,7 +11,7 @@ use super::record::{PlannedChange, PlannedOperation};
 use super::storage::{RolloutPhase, StoredRollout};
 use crate::auth::Caller;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::safe_changes::strategy::timing::REVERT_WINDOW_HOURS;
+use crate::domain::policy::strategy::timing::REVERT_WINDOW_HOURS;
 
 /// The rollouts that may have published at some revisions.
 pub(crate) struct RolloutOrigins(Vec<StoredRollout>);

@@ -12,8 +12,8 @@ use super::gates::report::GateResult;
 use super::progress::RolloutProgress;
 use crate::auth::authorization::reviewer::Person;
 use crate::auth::{Action, AiName, Caller};
-use crate::domain::safe_changes::strategy::Strategy;
-use crate::domain::safe_changes::strategy::step::cohort_rule;
+use crate::domain::policy::strategy::Strategy;
+use crate::domain::policy::strategy::step::cohort_rule;
 
 /// A change that waits for approvals or a scheduled time, or is released in steps. Its changes and
 /// strategy never change, so an approval refers to exactly what ships.

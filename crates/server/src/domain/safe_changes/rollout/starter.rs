@@ -25,8 +25,8 @@ use crate::document::format::DocumentFormat;
 use crate::document::readers::count_added_keys;
 use crate::domain::config::atomic_changes;
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::strategy::step::cohort_rule;
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::domain::policy::strategy::step::cohort_rule;
+use crate::domain::policy::strategy::timing::RolloutTiming;
 
 /// The number of checks of the pending rollouts per sample interval.
 const CHECKS_PER_INTERVAL: u32 = 5;

@@ -9,10 +9,8 @@ use super::decision::{
     StartDecision, StepDecision, WaitReason, decide_start, decide_step,
 };
 use super::progress::{CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition};
-use crate::domain::safe_changes::strategy::step::{
-    OnUnknown, RolloutStep, StepSelector, cohort_rule,
-};
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::domain::policy::strategy::step::{OnUnknown, RolloutStep, StepSelector, cohort_rule};
+use crate::domain::policy::strategy::timing::RolloutTiming;
 
 const INTERVAL_MS: u64 = 5000;
 const BAKE_MS: u64 = 60_000;

@@ -15,7 +15,7 @@ use super::open::is_same;
 use super::origin::RolloutOrigins;
 use crate::auth::Caller;
 use crate::domain::operation::error::OperationError;
-use crate::domain::safe_changes::policy::enforce::check_changes;
+use crate::domain::policy::enforce::check_changes;
 
 /// A rollout that the caller may revert now, and whose revert makes all changes of a rollback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use super::storage::{self, RolloutPhase, StoredRollout};
 use super::{access, unstaged};
 use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::kv;
-use crate::domain::safe_changes::policy::freeze_end;
+use crate::domain::policy::freeze_end;
 
 /// Maximum length of a rollout's timeline. The oldest entries after the first are dropped.
 const MAX_TIMELINE_ENTRIES: usize = 100;

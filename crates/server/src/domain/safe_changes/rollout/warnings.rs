@@ -15,10 +15,10 @@ use crate::auth::{Action, Caller, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::listener_clients;
 use crate::domain::events::retention::namespace_of;
-use crate::domain::safe_changes::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
-use crate::domain::safe_changes::strategy::step::OnUnknown;
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
+use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::policy::strategy::gate_spec::GateSpec;
+use crate::domain::policy::strategy::step::OnUnknown;
+use crate::domain::policy::strategy::timing::RolloutTiming;
 use crate::platform::blocking;
 use crate::settings::units::format_duration;
 

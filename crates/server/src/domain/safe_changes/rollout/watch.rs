@@ -17,7 +17,7 @@ use super::progress::{CohortSelection, PauseReason, RolloutState, Transition};
 use super::record::{CauseCode, Rollout, RolloutCause, RolloutWaiver};
 use super::selection::{MAX_SELECTED, spares_whole_applications};
 use super::update::{DecidedTransition, list_addresses};
-use crate::domain::safe_changes::strategy::step::OnUnknown;
+use crate::domain::policy::strategy::step::OnUnknown;
 
 /// Maximum number of times that the gates restart the bake time of one step.
 const MAX_REFILLS: u32 = 20;

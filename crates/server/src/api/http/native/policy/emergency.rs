@@ -5,7 +5,7 @@ use quorate_core::key::GroupKey;
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request};
 use crate::audit::Actor;
 use crate::auth::Caller;
-use crate::domain::safe_changes::policy::emergency::Emergency;
+use crate::domain::policy::emergency::Emergency;
 
 /// Returns the bypass for `keys` if the request gives a reason for one.
 ///

@@ -14,13 +14,13 @@ use crate::domain::operation::policy_violation::DirectWrite;
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::rule_patterns::unmatched;
-use crate::domain::safe_changes::policy::applicable::ApplicablePolicy;
-use crate::domain::safe_changes::policy::document::PolicyDocument;
-use crate::domain::safe_changes::policy::freeze_end;
-use crate::domain::safe_changes::policy::parser::parse_new;
-use crate::domain::safe_changes::policy::stored::{NamespacePolicy, Protection};
+use crate::domain::policy::applicable::ApplicablePolicy;
+use crate::domain::policy::document::PolicyDocument;
+use crate::domain::policy::freeze_end;
+use crate::domain::policy::parser::parse_new;
+use crate::domain::policy::stored::{NamespacePolicy, Protection};
+use crate::domain::policy::strategy::Strategy;
 use crate::domain::safe_changes::rollout::affected;
-use crate::domain::safe_changes::strategy::Strategy;
 
 /// The response of `GET /quorate/v1/policy`.
 #[derive(Serialize)]

@@ -21,6 +21,8 @@ use crate::codec::time::rfc3339_ms;
 use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::{check_author, read_note};
 use crate::domain::operation::error::OperationError;
+use crate::domain::policy::strategy::timing::RolloutTiming;
+use crate::domain::policy::strategy::{InvalidStrategy, Strategy};
 use crate::domain::safe_changes::rollout::actions::{ActionRequest, RolloutAction};
 #[cfg(test)]
 use crate::domain::safe_changes::rollout::create::MAX_REQUEST_ID_BYTES;
@@ -28,8 +30,6 @@ use crate::domain::safe_changes::rollout::create::{NewRollout, StrategyChoice};
 use crate::domain::safe_changes::rollout::error::RolloutError;
 use crate::domain::safe_changes::rollout::progress::RolloutState;
 use crate::domain::safe_changes::rollout::query::RolloutFilter;
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
-use crate::domain::safe_changes::strategy::{InvalidStrategy, Strategy};
 
 pub(super) const DEFAULT_PAGE_SIZE: usize = 50;
 pub(super) const MAX_PAGE_SIZE: usize = 200;

@@ -5,9 +5,9 @@
 
 use schemars::JsonSchema;
 
-use crate::domain::safe_changes::strategy::MAX_STEPS;
-use crate::domain::safe_changes::strategy::gate_spec::{GateSpec, MAX_GATES};
-use crate::domain::safe_changes::strategy::step::OnUnknown;
+use crate::domain::policy::strategy::MAX_STEPS;
+use crate::domain::policy::strategy::gate_spec::{GateSpec, MAX_GATES};
+use crate::domain::policy::strategy::step::OnUnknown;
 
 #[derive(JsonSchema)]
 #[schemars(untagged, inline)]

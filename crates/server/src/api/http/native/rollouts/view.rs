@@ -5,6 +5,7 @@ use crate::auth::{Action, Allowed, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::masking::{self, ContentDiff, NamespaceSecrets, RevealAuditor};
 use crate::domain::operation::page_timer::PageTimer;
+use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::safe_changes::rollout::access::{counted_approvals, is_author_permitted};
 use crate::domain::safe_changes::rollout::actions::ActionContext;
 use crate::domain::safe_changes::rollout::decision::{StartDecision, WaitReason};
@@ -16,7 +17,6 @@ use crate::domain::safe_changes::rollout::record::{
     Approval, PlannedChange, Rollout, RolloutWaiver, UserAndTime,
 };
 use crate::domain::safe_changes::rollout::storage::StoredRollout;
-use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
 
 /// The total size of the diffs in one response after which no further diff is included.
 const MAX_DIFF_BYTES: usize = 32 << 20;

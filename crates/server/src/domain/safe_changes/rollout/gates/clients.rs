@@ -14,7 +14,7 @@ use super::{canary, delivery};
 use crate::domain::applications::application::Application;
 use crate::domain::applications::config_client::{ConfigClient, EndKind};
 use crate::domain::applications::runs::{ContentStarts, RoutineRuns};
-use crate::domain::safe_changes::strategy::step::StepSelector;
+use crate::domain::policy::strategy::step::StepSelector;
 
 /// Maximum number of lost addresses in a result.
 const MAX_LISTED: usize = 100;

@@ -7,7 +7,7 @@ use super::delivery;
 use super::external::{CountingMode, ExternalGate};
 use super::report::{GateKind, GateReport, GateResult, GateStatus};
 use super::sample::ClientSample;
-use crate::domain::safe_changes::strategy::gate_spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
+use crate::domain::policy::strategy::gate_spec::{DEFAULT_MAX_LOSS_PERCENT, GateSpec};
 
 /// The state of all gates during one step. Dropping it cancels its requests.
 #[derive(Debug)]

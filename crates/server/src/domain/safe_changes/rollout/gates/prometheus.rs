@@ -9,7 +9,7 @@ use super::baseline::spread;
 use super::external::Measurement;
 use super::report::GateCode;
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
-use crate::domain::safe_changes::strategy::gate_spec::{COHORT, CONTROL};
+use crate::domain::policy::strategy::gate_spec::{COHORT, CONTROL};
 
 /// A regular expression that matches nothing. An empty one would match series without the label.
 const MATCHES_NOTHING: &str = ".^";

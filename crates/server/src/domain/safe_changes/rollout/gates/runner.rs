@@ -17,10 +17,10 @@ use super::report::GateCode;
 use super::sample::{ClientSample, ConfigSample, NodeSample, SampleScope};
 use crate::domain::applications::model;
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, RolloutListenersParams};
+use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::safe_changes::integrations::Integrations;
 use crate::domain::safe_changes::integrations::error::OutboundError;
 use crate::domain::safe_changes::integrations::instance_probe::InstanceProbeError;
-use crate::domain::safe_changes::strategy::gate_spec::GateSpec;
 use crate::platform::clock;
 
 /// Samples a node's listeners of the configs in a rollout.

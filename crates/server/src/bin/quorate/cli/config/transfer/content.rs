@@ -1,7 +1,7 @@
 //! Adapts a file to the stored content, so that incidental differences publish nothing.
 
-use quorate::domain::safe_changes::policy::fields::parse_json;
-use quorate::domain::safe_changes::policy::parser::parse_freeze;
+use quorate::domain::policy::fields::parse_json;
+use quorate::domain::policy::parser::parse_freeze;
 use quorate::platform::clock;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde_json::Value;

@@ -18,7 +18,7 @@ use super::stored::NamespacePolicy;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::policy_violation::{DirectWrite, PolicyViolation};
 use crate::domain::operation::propose::DELIVERY_LEVEL;
-use crate::domain::safe_changes::strategy::Strategy;
+use crate::domain::policy::strategy::Strategy;
 
 /// The exceptions to a policy that a write has requested.
 #[derive(Debug, Clone, Copy, Default)]

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::freeze::Freeze;
 use crate::codec::glob::matches;
 use crate::domain::operation::rule_patterns::ConfigPattern;
-use crate::domain::safe_changes::strategy::Strategy;
+use crate::domain::policy::strategy::Strategy;
 
 /// The content of a namespace's `QUORATE/policy.json`.
 #[derive(Debug, Clone, PartialEq, Default)]

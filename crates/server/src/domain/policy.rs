@@ -2,6 +2,7 @@
 //! the config `QUORATE/policy.json`.
 //!
 //! - [`document`], [`parser`], [`fields`], [`freeze`]: the policy and its JSON form.
+//! - [`strategy`]: the steps and gates that a policy requires and a rollout follows.
 //! - [`stored`]: a namespace's current policy, and its requirements for a set of keys.
 //! - [`applicable`]: the part of a policy that concerns one caller.
 //! - [`enforce`]: the check that every config write passes.
@@ -17,3 +18,4 @@ pub(crate) mod freeze;
 pub(crate) mod freeze_end;
 pub mod parser;
 pub(crate) mod stored;
+pub mod strategy;

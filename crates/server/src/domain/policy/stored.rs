@@ -20,7 +20,7 @@ use crate::domain::operation::policy_violation::ActiveFreeze;
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::policy_violation::{DirectWrite, PolicyViolation};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::safe_changes::strategy::Strategy;
+use crate::domain::policy::strategy::Strategy;
 
 /// Maximum number of namespaces whose parsed policy is cached. At the limit the cache is cleared.
 const MAX_CACHED_POLICIES: usize = 256;

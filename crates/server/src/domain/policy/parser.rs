@@ -19,8 +19,8 @@ use super::freeze::{Freeze, FreezeWindow, parse_utc_offset};
 use crate::codec::time::rfc3339_ms;
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::rule_patterns::{NAME_PATTERN, is_name_pattern};
-use crate::domain::safe_changes::strategy::timing::RolloutTiming;
-use crate::domain::safe_changes::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
+use crate::domain::policy::strategy::timing::RolloutTiming;
+use crate::domain::policy::strategy::{InvalidStrategy, RESERVED_NAMES, STANDARD, Strategy};
 
 /// Maximum size of a policy. It is small enough to be parsed on a request thread.
 pub(crate) const MAX_POLICY_BYTES: usize = 256 * 1024;

@@ -17,6 +17,7 @@ pub mod cluster;
 pub mod config;
 pub mod discovery;
 pub mod events;
+pub mod integrations;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub mod operation;

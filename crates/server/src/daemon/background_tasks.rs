@@ -16,8 +16,8 @@ use crate::domain::discovery::{
     health_check, metadata_gc, notify, outage_monitor, state as naming_state, udp_push,
 };
 use crate::domain::events::invalidation;
+use crate::domain::integrations::supervisor;
 use crate::domain::lock;
-use crate::domain::safe_changes::integrations::supervisor;
 use crate::domain::safe_changes::rollout::controller;
 use crate::platform::key_file::KeyFile;
 use crate::platform::tls::expiry::ExpiryMonitor;

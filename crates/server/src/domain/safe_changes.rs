@@ -6,5 +6,4 @@
 //! - [`events`], [`integrations`]: the events of watches and webhooks, and outbound requests.
 //! - `retention`: selects the events and ended rollouts to remove.
 
-pub mod integrations;
 pub mod rollout;

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
-use crate::domain::safe_changes::integrations::webhook_api::WebhookSummary;
+use crate::domain::integrations::endpoint::EndpointSummary;
+use crate::domain::integrations::webhook_api::WebhookSummary;
 
 /// The response of `GET /quorate/v1/endpoints`.
 #[derive(Serialize, Deserialize)]

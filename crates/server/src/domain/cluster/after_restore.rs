@@ -7,7 +7,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use quorate_raft::node::alarms::Alarm;
 
-use crate::domain::safe_changes::integrations::webhook;
+use crate::domain::integrations::webhook;
 use crate::domain::safe_changes::rollout::storage::RolloutPhase;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

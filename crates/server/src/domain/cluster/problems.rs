@@ -22,7 +22,7 @@ use super::health::{self, AlarmDetail, Quorum};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::applications::clients;
 use crate::domain::discovery::state::Naming;
-use crate::domain::safe_changes::integrations::Integrations;
+use crate::domain::integrations::Integrations;
 use crate::platform::clock;
 
 /// Time after which a check is reported as incomplete. The checks run concurrently.

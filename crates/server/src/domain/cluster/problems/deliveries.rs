@@ -5,7 +5,7 @@ use quorate_raft::node::Node;
 
 use super::report::{Problem, ProblemSeverity, ProblemSubject};
 use crate::domain::cluster::backup::status::BackupStatus;
-use crate::domain::safe_changes::integrations::webhook_api::{WebhookState, WebhookSummary};
+use crate::domain::integrations::webhook_api::{WebhookState, WebhookSummary};
 
 pub(super) fn failed_backup(node: &Node) -> Option<Problem> {
     let status = BackupStatus::read(node);

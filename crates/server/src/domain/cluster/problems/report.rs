@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use crate::domain::applications::clients::{ClientCause, CredentialClients};
 use crate::domain::discovery::suspect_change::SuspectChange;
+use crate::domain::integrations::webhook_api::DeliveryCause;
 use crate::domain::operation::turns::in_turns;
-use crate::domain::safe_changes::integrations::webhook_api::DeliveryCause;
 use crate::domain::safe_changes::rollout::progress::RolloutState;
 use crate::domain::safe_changes::rollout::record::RolloutCause;
 

@@ -21,8 +21,8 @@ use super::storage::{self, RolloutPhase, StoredRollout};
 use super::update::{DecidedTransition, MAX_REACHED};
 use super::watch::{StepWatch, WatchAction};
 use super::{recovery, starter};
+use crate::domain::integrations::Integrations;
 use crate::domain::policy::strategy::timing::RolloutTiming;
-use crate::domain::safe_changes::integrations::Integrations;
 
 /// A watch, and the revision of the stored baseline from which it was created.
 struct BaselineWatch {

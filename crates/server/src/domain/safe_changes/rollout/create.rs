@@ -25,6 +25,7 @@ use crate::codec::date::iso8601;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::{atomic_changes, resolve_type};
 use crate::domain::events::ring;
+use crate::domain::integrations::endpoint::find_for_namespace;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
 use crate::domain::operation::policy_violation::PolicyViolation;
@@ -35,7 +36,6 @@ use crate::domain::policy::enforce::check_policy_level;
 use crate::domain::policy::freeze_end;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::policy::strategy::{STANDARD, Strategy};
-use crate::domain::safe_changes::integrations::endpoint::find_for_namespace;
 
 /// Maximum size of a rollout's encoded changes.
 const MAX_CONTENT_BYTES: usize = 8 << 20;

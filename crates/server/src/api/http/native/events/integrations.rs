@@ -13,11 +13,11 @@ use crate::api::http::response::{EarlyResponse, Response};
 use crate::api::native_types::integrations::{EndpointList, WebhookList};
 use crate::codec::json_body;
 use crate::domain::events::filter::FilterError;
-use crate::domain::safe_changes::integrations::delivery::TestDelivery;
-use crate::domain::safe_changes::integrations::endpoint::EndpointSummary;
-use crate::domain::safe_changes::integrations::error::IntegrationError;
-use crate::domain::safe_changes::integrations::webhook::SkipScope;
-use crate::domain::safe_changes::integrations::webhook_api::WebhookSummary;
+use crate::domain::integrations::delivery::TestDelivery;
+use crate::domain::integrations::endpoint::EndpointSummary;
+use crate::domain::integrations::error::IntegrationError;
+use crate::domain::integrations::webhook::SkipScope;
+use crate::domain::integrations::webhook_api::WebhookSummary;
 use crate::platform::http_client::Url;
 
 /// Maximum size of a request body, which exceeds the sum of the limits of its fields.
@@ -208,8 +208,8 @@ fn render_error(error: &IntegrationError) -> Response {
 pub(crate) mod docs {
     use super::*;
     use crate::api::http::native::openapi::prelude::*;
-    use crate::domain::safe_changes::integrations::endpoint::EndpointRequest;
-    use crate::domain::safe_changes::integrations::webhook_api::WebhookRequest;
+    use crate::domain::integrations::endpoint::EndpointRequest;
+    use crate::domain::integrations::webhook_api::WebhookRequest;
 
     fn name() -> Param {
         let name = Param::text("name", "Name of the endpoint or webhook").in_path();

@@ -16,11 +16,11 @@ use super::prometheus::{self, ValueBounds};
 use super::report::GateCode;
 use super::sample::{ClientSample, ConfigSample, NodeSample, SampleScope};
 use crate::domain::applications::model;
+use crate::domain::integrations::Integrations;
+use crate::domain::integrations::error::OutboundError;
+use crate::domain::integrations::instance_probe::InstanceProbeError;
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, RolloutListenersParams};
 use crate::domain::policy::strategy::gate_spec::GateSpec;
-use crate::domain::safe_changes::integrations::Integrations;
-use crate::domain::safe_changes::integrations::error::OutboundError;
-use crate::domain::safe_changes::integrations::instance_probe::InstanceProbeError;
 use crate::platform::clock;
 
 /// Samples a node's listeners of the configs in a rollout.

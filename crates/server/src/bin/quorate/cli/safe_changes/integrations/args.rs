@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate::domain::safe_changes::integrations::chat::WebhookFormat;
-use quorate::domain::safe_changes::integrations::records::{NAME_RULE, is_valid_name};
+use quorate::domain::integrations::chat::WebhookFormat;
+use quorate::domain::integrations::records::{NAME_RULE, is_valid_name};
 
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum EndpointCommand {

@@ -158,7 +158,7 @@ async fn reencrypt(integrations: &Integrations) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::safe_changes::integrations::chat::WebhookFormat;
+    use crate::domain::integrations::chat::WebhookFormat;
 
     #[test]
     fn alarm_is_raised_after_15_minutes_of_failures() {

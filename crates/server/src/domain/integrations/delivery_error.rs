@@ -74,8 +74,8 @@ impl DeliveryError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::safe_changes::integrations::chat::ChatService;
-    use crate::domain::safe_changes::integrations::chat_response::check_chat_response;
+    use crate::domain::integrations::chat::ChatService;
+    use crate::domain::integrations::chat_response::check_chat_response;
 
     fn chat_error(status: StatusCode, body: &str, retry_after: Option<Duration>) -> DeliveryError {
         let error = check_chat_response(ChatService::WeCom, status, body.as_bytes()).unwrap_err();

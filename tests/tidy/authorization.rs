@@ -21,11 +21,7 @@ const BY_SERVER: &[(&str, usize, &str)] = &[
     ),
     ("domain/ai/catalog.rs", 1, "the namespaces that an operator has published to everyone"),
     ("domain/ai/changes.rs", 2, "the documents of an authorized MCP server or agent"),
-    (
-        "domain/safe_changes/rollout/actions.rs",
-        1,
-        "the documents of an authorized MCP server or agent",
-    ),
+    ("domain/rollout/actions.rs", 1, "the documents of an authorized MCP server or agent"),
     ("api/http/native/rollouts/view.rs", 1, "the documents of an authorized MCP server or agent"),
     ("domain/discovery/udp_push.rs", 1, "a subscription that the caller was authorized to make"),
     ("domain/config/listeners.rs", 1, "a peer query about a key that is already authorized"),

@@ -26,7 +26,7 @@ pub mod policy;
 mod released_queries;
 #[cfg(test)]
 mod released_records;
-pub mod safe_changes;
+pub mod rollout;
 
 /// A range of items from a list response, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

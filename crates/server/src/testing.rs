@@ -89,12 +89,12 @@ pub mod properties {
 pub mod rollout {
     pub use crate::domain::policy::strategy::step::{OnUnknown, RolloutStep, StepSelector};
     pub use crate::domain::policy::strategy::timing::RolloutTiming;
-    pub use crate::domain::safe_changes::rollout::decision::{
+    pub use crate::domain::rollout::decision::{
         DecisionContext, SampleHistory, SampleSummary, SampleVerdict, StartConditions,
         StartDecision, StepDecision, WaitReason, decide_start, decide_step,
     };
-    pub use crate::domain::safe_changes::rollout::effects::RolloutContents;
-    pub use crate::domain::safe_changes::rollout::progress::{
+    pub use crate::domain::rollout::effects::RolloutContents;
+    pub use crate::domain::rollout::progress::{
         CohortSelection, PauseReason, RolloutProgress, RolloutState, Transition,
     };
 }

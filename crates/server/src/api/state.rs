@@ -32,7 +32,7 @@ use crate::domain::discovery::timeline::ServiceTimeline;
 use crate::domain::integrations::Integrations;
 use crate::domain::operation::propose::WRITE_QUEUE;
 use crate::domain::operation::scan_cancellation::{CancelGuard, Cancellation};
-use crate::domain::safe_changes::rollout::status::RolloutStatus;
+use crate::domain::rollout::status::RolloutStatus;
 use crate::platform::fair_queue::{FairQueue, QueueSize};
 use crate::platform::memory_budget::Budget;
 use crate::platform::request_tenant;

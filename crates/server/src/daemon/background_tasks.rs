@@ -18,7 +18,7 @@ use crate::domain::discovery::{
 use crate::domain::events::invalidation;
 use crate::domain::integrations::supervisor;
 use crate::domain::lock;
-use crate::domain::safe_changes::rollout::controller;
+use crate::domain::rollout::controller;
 use crate::platform::key_file::KeyFile;
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::settings::Settings;

@@ -45,11 +45,11 @@ use crate::domain::operation::peer_query::{
     ReadersParams, ReloadToParams, ResetParams, RolloutListenersParams, TimelineQuery,
     UnhealthyCausesParams, UsageQuery,
 };
-use crate::domain::safe_changes::rollout::gates::instances::count_by_connection;
-use crate::domain::safe_changes::rollout::gates::listeners::local_listeners;
-use crate::domain::safe_changes::rollout::gates::runner::ROLLOUT_LISTENERS;
-use crate::domain::safe_changes::rollout::gates::sample::SampleScope;
-use crate::domain::safe_changes::rollout::status::ROLLOUT_GATES;
+use crate::domain::rollout::gates::instances::count_by_connection;
+use crate::domain::rollout::gates::listeners::local_listeners;
+use crate::domain::rollout::gates::runner::ROLLOUT_LISTENERS;
+use crate::domain::rollout::gates::sample::SampleScope;
+use crate::domain::rollout::status::ROLLOUT_GATES;
 use crate::platform::blocking::FileThreads;
 use crate::platform::cpu_stats;
 

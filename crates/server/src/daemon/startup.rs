@@ -34,7 +34,7 @@ use crate::domain::applications::usage::maintenance::UsageFile;
 use crate::domain::cluster::backup;
 use crate::domain::discovery::state as naming_state;
 use crate::domain::policy::strategy::timing::RolloutTiming;
-use crate::domain::safe_changes::rollout::status::RolloutStatus;
+use crate::domain::rollout::status::RolloutStatus;
 use crate::platform::address_filter::AddressFilter;
 use crate::platform::memory_limit::local_data_limits;
 use crate::platform::tls::expiry::ExpiryMonitor;

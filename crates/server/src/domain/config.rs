@@ -25,7 +25,6 @@ pub mod profile_pairs;
 pub mod promotion;
 pub(crate) mod propose;
 pub(crate) mod read_tracker;
-pub mod redelivery;
 pub mod replacement;
 pub(crate) mod request;
 pub mod restore;

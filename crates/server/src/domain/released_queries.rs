@@ -30,9 +30,9 @@ use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
 use crate::domain::operation::peer_query::{
     ConnectionShare, Load, PeerQuery, TimelineQuery, UsageQuery,
 };
-use crate::domain::safe_changes::rollout::gates::instances::InstanceCounts;
-use crate::domain::safe_changes::rollout::gates::sample::NodeSample;
-use crate::domain::safe_changes::rollout::status::LiveGates;
+use crate::domain::rollout::gates::instances::InstanceCounts;
+use crate::domain::rollout::gates::sample::NodeSample;
+use crate::domain::rollout::status::LiveGates;
 
 /// A released query with examples of its response.
 struct ReleasedExchange {

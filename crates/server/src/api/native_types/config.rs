@@ -14,9 +14,9 @@ use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;
 use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
-use crate::domain::config::redelivery::RedeliveryOffer;
 use crate::domain::operation::config_kind::ConfigKind;
 pub use crate::domain::operation::config_name::ConfigName;
+use crate::domain::rollout::redelivery::RedeliveryOffer;
 
 /// The fields that identify a config in a request.
 // The handlers parse a `ConfigName`, and then reject an empty group or data ID.

@@ -4,16 +4,16 @@ use serde::{Deserialize, Serialize};
 
 use super::config::ConfigName;
 use crate::domain::config::masking::ContentDiff;
-use crate::domain::config::redelivery::RedeliveryOffer;
 use crate::domain::policy::strategy::Strategy;
-use crate::domain::safe_changes::rollout::actions::RolloutAction;
-use crate::domain::safe_changes::rollout::decision::WaitReason;
-use crate::domain::safe_changes::rollout::gates::report::{ClientsByVersion, GateResult};
-use crate::domain::safe_changes::rollout::progress::RolloutState;
-use crate::domain::safe_changes::rollout::query::MetadataChange;
-use crate::domain::safe_changes::rollout::record::{
+use crate::domain::rollout::actions::RolloutAction;
+use crate::domain::rollout::decision::WaitReason;
+use crate::domain::rollout::gates::report::{ClientsByVersion, GateResult};
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::query::MetadataChange;
+use crate::domain::rollout::record::{
     PlannedChange, PlannedOperation, RolloutCause, TimelineEntry, UserAndTime,
 };
+use crate::domain::rollout::redelivery::RedeliveryOffer;
 
 /// The response of `GET /quorate/v1/rollouts`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

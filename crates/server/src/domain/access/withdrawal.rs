@@ -11,7 +11,7 @@ use super::transaction::AccessChangeError;
 use super::{roles, users};
 use crate::auth::Caller;
 use crate::auth::records::{Permission, Role};
-use crate::domain::safe_changes::rollout::affected::{self, AffectedRollouts};
+use crate::domain::rollout::affected::{self, AffectedRollouts};
 use crate::platform::blocking;
 
 /// Timeout for catching up with the leader. It is short, because a withdrawal can be urgent.

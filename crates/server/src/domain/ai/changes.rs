@@ -21,7 +21,7 @@ use crate::domain::config::{atomic_changes, check_fields, stored_metadata};
 use crate::domain::operation::error::Subject;
 use crate::domain::policy::emergency::Emergency;
 use crate::domain::policy::enforce::PolicyOverride;
-use crate::domain::safe_changes::rollout::create::{self, NewRollout, StrategyChoice};
+use crate::domain::rollout::create::{self, NewRollout, StrategyChoice};
 
 /// The name that an operation writes, its author and its deadline.
 #[derive(Clone, Copy)]

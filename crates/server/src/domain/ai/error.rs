@@ -8,7 +8,7 @@ use crate::codec::date::iso8601;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::naming_error::NamingError;
 use crate::domain::operation::policy_violation::PolicyViolation;
-use crate::domain::safe_changes::rollout::error::RolloutError;
+use crate::domain::rollout::error::RolloutError;
 
 /// The kind of resource that a request did not find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

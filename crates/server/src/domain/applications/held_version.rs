@@ -7,7 +7,7 @@ use quorate_core::store::State;
 
 use super::model::holdings::VersionId;
 use crate::domain::config::masking::{ContentVersion, versions};
-use crate::domain::safe_changes::rollout::query;
+use crate::domain::rollout::query;
 
 pub(super) struct HeldDocument {
     pub(super) content: ContentVersion,

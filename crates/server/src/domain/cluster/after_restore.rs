@@ -8,7 +8,7 @@ use quorate_raft::node::Node;
 use quorate_raft::node::alarms::Alarm;
 
 use crate::domain::integrations::webhook;
-use crate::domain::safe_changes::rollout::storage::RolloutPhase;
+use crate::domain::rollout::storage::RolloutPhase;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 

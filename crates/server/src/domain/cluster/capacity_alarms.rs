@@ -8,7 +8,7 @@ use quorate_raft::node::Node;
 use quorate_raft::node::alarms::Alarm;
 use tokio::time::Instant;
 
-use crate::domain::safe_changes::rollout::admission;
+use crate::domain::rollout::admission;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 

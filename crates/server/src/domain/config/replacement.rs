@@ -25,8 +25,8 @@ use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
-use crate::domain::safe_changes::rollout::query;
-use crate::domain::safe_changes::rollout::storage::{RolloutPhase, StoredRollout};
+use crate::domain::rollout::query;
+use crate::domain::rollout::storage::{RolloutPhase, StoredRollout};
 
 /// The size after which a page ends.
 const MAX_PAGE_BYTES: usize = 4 << 20;

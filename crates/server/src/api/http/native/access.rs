@@ -40,7 +40,7 @@ use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::withdrawal::AccessWithdrawal;
 use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::operation::peer_query::PeerResponses;
-use crate::domain::safe_changes::rollout::affected::AffectedRollouts;
+use crate::domain::rollout::affected::AffectedRollouts;
 use crate::platform::clock;
 
 /// Maximum memory for parsing a change. An import of a Nacos database has all of its users.

@@ -29,12 +29,12 @@ use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::propose::WriteMode;
-use crate::domain::safe_changes::rollout::actions::{ActionContext, RolloutAction, take_action};
-use crate::domain::safe_changes::rollout::create::{self, Created};
-use crate::domain::safe_changes::rollout::error::RolloutError;
-use crate::domain::safe_changes::rollout::open::{self, OpenChange};
-use crate::domain::safe_changes::rollout::storage::StoredRollout;
-use crate::domain::safe_changes::rollout::{affected, query, recovery};
+use crate::domain::rollout::actions::{ActionContext, RolloutAction, take_action};
+use crate::domain::rollout::create::{self, Created};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::open::{self, OpenChange};
+use crate::domain::rollout::storage::StoredRollout;
+use crate::domain::rollout::{affected, query, recovery};
 
 /// Returns the response for a failed operation on a rollout.
 pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {

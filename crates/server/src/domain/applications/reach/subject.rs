@@ -16,8 +16,8 @@ use crate::domain::config::masking::versions::{self, VersionSelector};
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets, is_rules_key};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::safe_changes::rollout::query;
-use crate::domain::safe_changes::rollout::storage::StoredRollout;
+use crate::domain::rollout::query;
+use crate::domain::rollout::storage::StoredRollout;
 
 /// Maximum memory for the definitions of one change, and again for those of the other configs.
 pub(super) const MAX_DEFINITION_BYTES: usize = 8 << 20;

@@ -10,8 +10,8 @@ use crate::domain::applications::clients::{ClientCause, CredentialClients};
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::integrations::webhook_api::DeliveryCause;
 use crate::domain::operation::turns::in_turns;
-use crate::domain::safe_changes::rollout::progress::RolloutState;
-use crate::domain::safe_changes::rollout::record::RolloutCause;
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::record::RolloutCause;
 
 /// The limit applies to each code, so that one kind of problem cannot hide the others.
 const MAX_PROBLEMS_PER_CODE: usize = 50;

@@ -4,9 +4,9 @@ use quorate_core::store::State;
 
 use super::report::{Problem, ProblemSeverity, ProblemSubject};
 use crate::auth::Caller;
-use crate::domain::safe_changes::rollout::progress::{PauseReason, RolloutState};
-use crate::domain::safe_changes::rollout::record::Rollout;
-use crate::domain::safe_changes::rollout::storage::{self, RolloutPhase, StoredRollout};
+use crate::domain::rollout::progress::{PauseReason, RolloutState};
+use crate::domain::rollout::record::Rollout;
+use crate::domain::rollout::storage::{self, RolloutPhase, StoredRollout};
 
 /// Time for which a rollback is listed, unless its configs change earlier.
 const ROLLBACK_WINDOW_MS: u64 = 3_600_000;
@@ -89,7 +89,7 @@ fn problem(rollout: Rollout, now: u64) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::safe_changes::rollout::record::{
+    use crate::domain::rollout::record::{
         CauseCode, PlannedChange, PlannedOperation, RolloutCause,
     };
 

@@ -35,7 +35,7 @@ use crate::domain::config::{
 };
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
-use crate::domain::safe_changes::rollout::error::RolloutError;
+use crate::domain::rollout::error::RolloutError;
 
 /// Waits until this node has every acknowledged write, so that a plan misses none.
 async fn catch_up(app: &App) -> NativeResult<()> {

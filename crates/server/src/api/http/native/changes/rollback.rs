@@ -25,12 +25,13 @@ use crate::auth::MAX_AUTHOR_UNITS;
 use crate::auth::{Allowed, Denied, Write};
 use crate::domain::config::atomic_changes::{self, ChangeOptions, RollbackTarget};
 use crate::domain::config::masking::rejection::UnreadableParts;
-use crate::domain::config::{check_author, read_note, redelivery, write_report};
+use crate::domain::config::{check_author, read_note, write_report};
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
-use crate::domain::safe_changes::rollout::actions::{ActionRequest, RolloutAction, take_action};
-use crate::domain::safe_changes::rollout::error::RolloutError;
-use crate::domain::safe_changes::rollout::undo::{self, MatchingRevert};
+use crate::domain::rollout::actions::{ActionRequest, RolloutAction, take_action};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::redelivery;
+use crate::domain::rollout::undo::{self, MatchingRevert};
 
 /// Specify exactly one of revision, history and redeliver. Gray releases are not rolled back.
 #[derive(Deserialize)]

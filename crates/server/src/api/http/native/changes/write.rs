@@ -13,9 +13,9 @@ use crate::domain::config::masking::rejection::UnreadableParts;
 use crate::domain::config::write_report;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
-use crate::domain::safe_changes::rollout::affected;
-use crate::domain::safe_changes::rollout::create::{self, Created, NewRollout, StrategyChoice};
-use crate::domain::safe_changes::rollout::error::RolloutError;
+use crate::domain::rollout::affected;
+use crate::domain::rollout::create::{self, Created, NewRollout, StrategyChoice};
+use crate::domain::rollout::error::RolloutError;
 
 /// Makes an atomic change, or in a dry run checks it.
 pub(super) async fn directly(

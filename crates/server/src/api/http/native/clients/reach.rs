@@ -25,7 +25,7 @@ use crate::domain::applications::received_keys::{self, ReceivedKeys};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::versions::VersionSelector;
 use crate::domain::operation::page_timer::PageTimer;
-use crate::domain::safe_changes::rollout::query::find_visible;
+use crate::domain::rollout::query::find_visible;
 
 /// Reports the applications that a change does not reach.
 pub(crate) async fn of_change(request: NativeRequest) -> NativeResult<Json<ReachReport>> {

@@ -25,7 +25,7 @@ use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
-use crate::domain::safe_changes::rollout::origin::RolloutOrigins;
+use crate::domain::rollout::origin::RolloutOrigins;
 
 /// The default and the maximum number of entries per response.
 const DEFAULT_AND_MAX_LIMIT: (usize, usize) = (50, 200);

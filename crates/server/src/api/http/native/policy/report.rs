@@ -20,7 +20,7 @@ use crate::domain::policy::freeze_end;
 use crate::domain::policy::parser::parse_new;
 use crate::domain::policy::stored::{NamespacePolicy, Protection};
 use crate::domain::policy::strategy::Strategy;
-use crate::domain::safe_changes::rollout::affected;
+use crate::domain::rollout::affected;
 
 /// The response of `GET /quorate/v1/policy`.
 #[derive(Serialize)]

@@ -23,13 +23,13 @@ use crate::domain::config::{check_author, read_note};
 use crate::domain::operation::error::OperationError;
 use crate::domain::policy::strategy::timing::RolloutTiming;
 use crate::domain::policy::strategy::{InvalidStrategy, Strategy};
-use crate::domain::safe_changes::rollout::actions::{ActionRequest, RolloutAction};
+use crate::domain::rollout::actions::{ActionRequest, RolloutAction};
 #[cfg(test)]
-use crate::domain::safe_changes::rollout::create::MAX_REQUEST_ID_BYTES;
-use crate::domain::safe_changes::rollout::create::{NewRollout, StrategyChoice};
-use crate::domain::safe_changes::rollout::error::RolloutError;
-use crate::domain::safe_changes::rollout::progress::RolloutState;
-use crate::domain::safe_changes::rollout::query::RolloutFilter;
+use crate::domain::rollout::create::MAX_REQUEST_ID_BYTES;
+use crate::domain::rollout::create::{NewRollout, StrategyChoice};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::query::RolloutFilter;
 
 pub(super) const DEFAULT_PAGE_SIZE: usize = 50;
 pub(super) const MAX_PAGE_SIZE: usize = 200;

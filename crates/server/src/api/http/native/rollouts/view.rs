@@ -6,17 +6,17 @@ use crate::codec::date::iso8601;
 use crate::domain::config::masking::{self, ContentDiff, NamespaceSecrets, RevealAuditor};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
-use crate::domain::safe_changes::rollout::access::{counted_approvals, is_author_permitted};
-use crate::domain::safe_changes::rollout::actions::ActionContext;
-use crate::domain::safe_changes::rollout::decision::{StartDecision, WaitReason};
-use crate::domain::safe_changes::rollout::decision_context::{required_approvals, start_decision};
-use crate::domain::safe_changes::rollout::error::RolloutError;
-use crate::domain::safe_changes::rollout::progress::RolloutState;
-use crate::domain::safe_changes::rollout::query;
-use crate::domain::safe_changes::rollout::record::{
+use crate::domain::rollout::access::{counted_approvals, is_author_permitted};
+use crate::domain::rollout::actions::ActionContext;
+use crate::domain::rollout::decision::{StartDecision, WaitReason};
+use crate::domain::rollout::decision_context::{required_approvals, start_decision};
+use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::query;
+use crate::domain::rollout::record::{
     Approval, PlannedChange, Rollout, RolloutWaiver, UserAndTime,
 };
-use crate::domain::safe_changes::rollout::storage::StoredRollout;
+use crate::domain::rollout::storage::StoredRollout;
 
 /// The total size of the diffs in one response after which no further diff is included.
 const MAX_DIFF_BYTES: usize = 32 << 20;

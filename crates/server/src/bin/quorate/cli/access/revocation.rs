@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use quorate::api::native_types::access::AccessChange;
 use quorate::codec::form::encoded;
 use quorate::domain::access::affected_clients::{AffectedClients, ClientCounts};
-use quorate::domain::safe_changes::rollout::affected::{AffectedRollout, AffectedRollouts};
+use quorate::domain::rollout::affected::{AffectedRollout, AffectedRollouts};
 use tokio::time::timeout;
 
 use super::PATH;

@@ -18,7 +18,7 @@ use quorate::domain::config::restore::MAX_BATCH_BYTES;
 use quorate::domain::config::restore::past_state::{RestoreTarget, UnknownReason};
 use quorate::domain::config::restore::plan::{RestoreOperation, RestoreScope};
 use quorate::domain::config::restore::version::RestoredVersion;
-use quorate::domain::safe_changes::rollout::record::PlannedOperation;
+use quorate::domain::rollout::record::PlannedOperation;
 use quorate_core::key::NamespaceId;
 use serde::Serialize;
 use serde_json::json;

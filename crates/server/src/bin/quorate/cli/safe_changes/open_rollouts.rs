@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::rollout::{OpenChangeList, OpenChangeRow};
 use quorate::codec::form::encoded;
 use quorate::domain::config::omissions::Omission;
-use quorate::domain::safe_changes::rollout::record::PlannedOperation;
+use quorate::domain::rollout::record::PlannedOperation;
 use serde_json::json;
 
 use crate::cli::context::CommandContext;

@@ -1,6 +1,6 @@
 //! The advice that follows a rollback.
 
-use quorate::domain::config::redelivery::RedeliveryOffer;
+use quorate::domain::rollout::redelivery::RedeliveryOffer;
 
 use crate::cli::context::CommandContext;
 

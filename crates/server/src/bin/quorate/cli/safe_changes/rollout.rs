@@ -10,8 +10,8 @@ use anyhow::Result;
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::api::native_types::rollout::{RolloutList, RolloutView};
 use quorate::codec::date::iso8601;
-use quorate::domain::safe_changes::rollout::actions::RolloutAction;
-use quorate::domain::safe_changes::rollout::query::MetadataChange;
+use quorate::domain::rollout::actions::RolloutAction;
+use quorate::domain::rollout::query::MetadataChange;
 use serde_json::json;
 
 use self::args::{RolloutCommand, RolloutListArgs, RolloutTarget};

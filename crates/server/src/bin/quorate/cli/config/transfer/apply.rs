@@ -13,7 +13,7 @@ use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
 use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use quorate::domain::operation::registry_document::RegistryDocument;
-use quorate::domain::safe_changes::rollout::record::PlannedOperation;
+use quorate::domain::rollout::record::PlannedOperation;
 
 use super::apply_plan::ApplyPlan;
 use super::args::TransferFlags;

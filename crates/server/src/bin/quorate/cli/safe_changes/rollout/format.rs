@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate::api::native_types::rollout::{RolloutChangeView, RolloutView};
 use quorate::codec::date::iso8601;
 use quorate::domain::policy::strategy::step::{RolloutStep, StepSelector};
-use quorate::domain::safe_changes::rollout::progress::RolloutState;
-use quorate::domain::safe_changes::rollout::record::TimelineEntry;
+use quorate::domain::rollout::progress::RolloutState;
+use quorate::domain::rollout::record::TimelineEntry;
 use quorate::settings::units::format_duration;
 
 use crate::cli::context::CommandContext;

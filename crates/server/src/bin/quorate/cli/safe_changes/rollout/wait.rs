@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate::api::native_types::rollout::RolloutView;
-use quorate::domain::safe_changes::rollout::progress::RolloutState;
-use quorate::domain::safe_changes::rollout::record::TimelineEntry;
+use quorate::domain::rollout::progress::RolloutState;
+use quorate::domain::rollout::record::TimelineEntry;
 use tokio::time::{Instant, sleep};
 
 use super::format;

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, bail};
 use quorate::api::native_types::rollout::RolloutView;
-use quorate::domain::safe_changes::rollout::actions::RolloutAction;
+use quorate::domain::rollout::actions::RolloutAction;
 use serde_json::{Value, json};
 
 use super::plan::PlannedBatch;

@@ -14,7 +14,7 @@
 //!   that a change of access or of a policy would affect.
 //! - [`origin`]: the rollout that made a change in the history.
 //! - [`undo`]: the rollout whose revert can stand in for a rollback.
-//! - [`recovery`]: the clients after a rollback.
+//! - [`recovery`], [`redelivery`]: the clients after a rollback, and a second delivery to them.
 //! - [`status`]: gate results, metrics and the alarm.
 
 pub(crate) mod access;
@@ -37,6 +37,7 @@ pub mod progress;
 pub mod query;
 pub mod record;
 pub(crate) mod recovery;
+pub mod redelivery;
 mod selection;
 mod starter;
 pub(crate) mod status;

@@ -16,11 +16,11 @@ use super::storage::{self, StoredRollout};
 use super::update::DecidedTransition;
 use crate::auth::Caller;
 use crate::domain::applications::model::clients_of;
-use crate::domain::config::redelivery::{self, RedeliveryOffer};
 use crate::domain::integrations::Integrations;
 use crate::domain::integrations::instance_probe::InstanceProbeError;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::policy::strategy::timing::{PASSING_SAMPLES, RolloutTiming};
+use crate::domain::rollout::redelivery::{self, RedeliveryOffer};
 
 /// Time after a rollback in which the probes must reach a first result.
 const WINDOW_MS: u64 = 10 * 60_000;

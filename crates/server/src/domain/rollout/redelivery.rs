@@ -13,18 +13,18 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
-use super::masking::CIPHER_PREFIX;
-use super::stored_metadata;
 use crate::auth::{Action, Caller};
 use crate::document::format::DocumentFormat;
 use crate::document::padding::with_final_newline;
 use crate::domain::applications::model::listeners_of;
+use crate::domain::config::masking::CIPHER_PREFIX;
+use crate::domain::config::stored_metadata;
 use crate::domain::events::ring;
 use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::policy_violation::DirectWrite;
 use crate::domain::policy::stored::NamespacePolicy;
-use crate::domain::safe_changes::rollout::origin;
+use crate::domain::rollout::origin;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Maximum number of configs in a redelivery, as in a staged rollout.

@@ -23,7 +23,6 @@ use super::storage::{self, StoredRollout};
 use super::update::{MAX_REACHED, RolloutUpdate, expected_policy};
 use crate::auth::{Action, Administer, Allowed, Caller, Review, Write};
 use crate::domain::config::atomic_changes::{self, RollbackTarget};
-use crate::domain::config::redelivery::listening_addresses;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
     DELIVERY_LEVEL, WriteMode, check_level, compare_and_set, predict_reply, reply_to_result,
@@ -33,6 +32,7 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::policy::strategy::timing::REVERT_WINDOW_HOURS;
+use crate::domain::rollout::redelivery::listening_addresses;
 
 /// Maximum number of approvals that a record stores.
 const MAX_APPROVALS: usize = 100;

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::auth::records::{mode_key, role_key, user_key};
     use crate::domain::operation::kv;
-    use crate::domain::safe_changes::rollout::record::{PlannedChange, PlannedOperation};
+    use crate::domain::rollout::record::{PlannedChange, PlannedOperation};
 
     fn apply(state: &mut State, command: Command) -> Outcome {
         let revision = Revision(state.header().revision.0 + 1);

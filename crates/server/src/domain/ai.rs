@@ -5,7 +5,6 @@
 //! - [`agent`]: the operations on A2A agents.
 //! - [`registry`], [`changes`]: atomic writes of several documents.
 //! - [`documents`], [`listing`], [`instances`]: JSON documents, list queries and endpoints.
-//! - [`stored_configs`]: what operations on ordinary configs must know about these documents.
 //! - [`tool_diff`]: the differences between the tools of two versions.
 //! - [`catalog`]: the servers in the format of the official MCP Registry API.
 //! - [`error`]: the error type, with Nacos's codes.
@@ -20,5 +19,4 @@ pub(crate) mod listing;
 pub mod mcp;
 mod name_index;
 pub(crate) mod registry;
-pub mod stored_configs;
 pub mod tool_diff;

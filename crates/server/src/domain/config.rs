@@ -25,6 +25,8 @@ pub mod profile_pairs;
 pub mod promotion;
 pub(crate) mod propose;
 pub(crate) mod read_tracker;
+pub mod registry_check;
+pub mod registry_gaps;
 pub mod replacement;
 pub(crate) mod request;
 pub mod restore;

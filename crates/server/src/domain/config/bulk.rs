@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::atomic_changes::{self, MAX_PARTS};
 use super::propose::propose_config_write;
 use crate::auth::{Allowed, Write};
-use crate::domain::ai::stored_configs::registry_check;
+use crate::domain::config::registry_check;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::policy::enforce::check_changes;
 

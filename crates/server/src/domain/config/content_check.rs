@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 use super::masking::{CIPHER_PREFIX, write_check};
 use super::validation;
 use super::validation::PublishedType;
-use crate::domain::ai::stored_configs::registry_check;
+use crate::domain::config::registry_check;
 use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 

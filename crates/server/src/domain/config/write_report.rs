@@ -7,7 +7,7 @@ use quorate_raft::node::Node;
 use super::omissions::{self, Omission, OmissionReason, STAYS_ACTIVE};
 use super::search::SearchHit;
 use crate::auth::{Action, Caller};
-use crate::domain::ai::stored_configs::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
+use crate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use crate::domain::discovery::records;
 use crate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::domain::ai::stored_configs::registry_gaps::ServiceEndpoints;
+use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate_core::model::label_expression::LabelExpression;
 use serde::Deserialize;
 

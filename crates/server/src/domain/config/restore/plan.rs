@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason};
 use super::version::RestoredVersion;
 use crate::auth::{Action, Caller};
-use crate::domain::ai::stored_configs::registry_check::check_replacement;
 use crate::domain::config::dubbo::is_published_by_dubbo;
 use crate::domain::config::omissions::Omission;
+use crate::domain::config::registry_check::check_replacement;
 use crate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use crate::domain::operation::scan_cancellation::Cancellation;
 

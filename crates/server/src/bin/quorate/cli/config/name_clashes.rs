@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
-use quorate::domain::ai::stored_configs::registry_gaps::{name_clash, server_name};
 use quorate::domain::config::omissions::Omission;
+use quorate::domain::config::registry_gaps::{name_clash, server_name};
 use quorate::domain::operation::registry_document::RegistryDocument;
 
 use crate::cli::context::CommandContext;

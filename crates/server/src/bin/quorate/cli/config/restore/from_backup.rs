@@ -8,9 +8,9 @@ use quorate::api::native_types::restore::{
     RestorePlanReport, RestorePlanRequest, RestoreRow, UnknownRow,
 };
 use quorate::codec::date::iso8601;
-use quorate::domain::ai::stored_configs::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use quorate::domain::config::masking::NamespaceSecrets;
 use quorate::domain::config::omissions::{Omission, mark_withdrawn};
+use quorate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use quorate::domain::config::restore::leftovers::{NOT_RESTARTED, grays_at};
 use quorate::domain::config::restore::past_state::{
     InvalidTarget, PastState, PastVersion, RestoreTarget,

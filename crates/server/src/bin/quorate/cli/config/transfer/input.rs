@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use quorate::api::params::is_longer;
 use quorate::codec::form::encoded;
-use quorate::domain::ai::stored_configs::registry_check::{check_replacement, is_invalid};
+use quorate::domain::config::registry_check::{check_replacement, is_invalid};
 use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use quorate_core::content::MAX_CONTENT_UNITS;
 use quorate_core::key::{DataId, Group, InvalidKey, NamespaceId};

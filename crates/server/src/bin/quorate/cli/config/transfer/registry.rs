@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate::domain::ai::stored_configs::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use quorate::domain::config::omissions::{Omission, OmissionReason};
+use quorate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
 use quorate::domain::operation::config_kind::ConfigKind;
 use quorate::domain::operation::registry_document::RegistryDocument;
 use quorate_core::key::GroupKey;

@@ -27,6 +27,7 @@ mod released_queries;
 #[cfg(test)]
 mod released_records;
 pub mod rollout;
+pub mod service_records;
 
 /// A range of items from a list response, selected by offset.
 #[derive(Debug, Clone, PartialEq, Eq)]

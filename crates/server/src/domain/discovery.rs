@@ -5,7 +5,6 @@
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`draining`]: the precedence of operators, applications and heartbeats over `enabled`.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
-//! - [`records`]: the replicated records. [`checker`]: the health checkers in them.
 //! - [`timeline`]: the changes of each service's instances, with their causes.
 //! - [`outages`], [`outage_record`], [`outage_monitor`], [`activity`]: the services that are down.
 //! - [`verdict`]: whether a service has a problem. [`failed_starts`], [`suspect_change`]: its cause.
@@ -15,7 +14,6 @@
 
 pub(crate) mod activity;
 pub(crate) mod batch_update;
-pub mod checker;
 pub(crate) mod connection_instances;
 pub(crate) mod draining;
 pub(crate) mod failed_starts;
@@ -31,7 +29,6 @@ pub(crate) mod outage_monitor;
 mod outage_record;
 pub mod outages;
 pub(crate) mod publishers;
-pub(crate) mod records;
 pub mod search;
 pub(crate) mod service_info;
 pub(crate) mod services;

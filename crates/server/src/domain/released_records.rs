@@ -4,10 +4,10 @@
 use quorate_core::naming::Instance;
 use serde_json::json;
 
-use super::discovery::records::{InstanceOverride, ServiceSettings};
 use crate::audit::chain::ChainHead;
 use crate::auth::records::{ApiToken, Issuer, Login, ModeRecord, RefreshToken, Role, Salts, User};
 use crate::codec::golden::assert_round_trip;
+use crate::domain::service_records::{InstanceOverride, ServiceSettings};
 
 #[test]
 fn access_records_keep_released_json() {

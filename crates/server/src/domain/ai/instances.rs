@@ -5,13 +5,13 @@ use quorate_raft::node::Node;
 
 use super::documents::shortened;
 use super::error::AiError;
-use crate::domain::discovery::records;
 use crate::domain::operation::registry_document::{MAX_ADDRESS_CHARS, is_endpoint_host};
+use crate::domain::service_records;
 
 /// Returns the healthy and enabled instances of a service, sorted by address. The service's
 /// protection threshold does not apply, because it reports unhealthy instances as healthy.
 pub(crate) fn live(node: &Node, service: &ServiceKey) -> Vec<Instance> {
-    select_live(records::snapshot(node, service).instances)
+    select_live(service_records::snapshot(node, service).instances)
 }
 
 /// Like [`live`], for a list of instances.

@@ -40,10 +40,10 @@ use super::application::RegisteredInstance;
 use super::client_identity::ClientIdentity;
 use super::config_client::{ConfigClients, EndKind};
 use super::item::{ItemName, ItemRelation, ItemStatus};
-use crate::domain::discovery::records;
 use crate::domain::operation::peer_query::{
     ClientScope, ClientsParams, PeerMethod, PeerQuery, PeerResponses,
 };
+use crate::domain::service_records;
 use crate::platform::clock;
 
 /// Returns a node's report of its clients. Each caller sets its own deadline within the timeout.
@@ -174,7 +174,8 @@ pub(crate) async fn search(
     let is_cut = reports.iter().any(|it| it.is_cut);
     let join_all = move || {
         let is_at_address = |key: &KvKey| {
-            records::instance_ip(key).is_some_and(|it| addresses.contains(&*ip::canonical(it)))
+            service_records::instance_ip(key)
+                .is_some_and(|it| addresses.contains(&*ip::canonical(it)))
         };
         let mut channels = reported_channels(&node, reports);
         channels.extend(match method {
@@ -278,7 +279,8 @@ fn persistent_channels(node: &Node, is_selected: impl Fn(&KvKey) -> bool) -> Vec
         let used = ItemUse::new(0, ItemRelation::Registers, ItemStatus::Ok);
         let uses: Arc<[_]> = [(Arc::new(ReportedItem::new(ItemName::new(&service))), used)].into();
         let mut healthy = healthy_instances(node, &service);
-        let addresses = records::instances(&state, &service).into_iter().map(|it| it.value.ip);
+        let addresses =
+            service_records::instances(&state, &service).into_iter().map(|it| it.value.ip);
         for address in addresses.collect::<BTreeSet<_>>() {
             let mut channel = ClientChannel::new(
                 ChannelKind::Heartbeats,

@@ -7,10 +7,11 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{Action, Caller, ResourceKind, ResourcePath};
+use crate::domain::discovery::search;
 use crate::domain::discovery::state::Naming;
-use crate::domain::discovery::{records, search};
 use crate::domain::namespace;
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::domain::service_records;
 
 /// The counts for one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -47,7 +48,7 @@ pub(crate) fn count(
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
     let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
     for key in cancellation.until_canceled(search::listed(naming, caller, None, cancellation)) {
-        let instances = records::snapshot(node, &key).instances;
+        let instances = service_records::snapshot(node, &key).instances;
         counts.services += 1;
         counts.instances += instances.len();
         counts.healthy_instances += instances.iter().filter(|it| it.healthy).count();

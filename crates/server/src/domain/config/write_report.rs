@@ -8,8 +8,8 @@ use super::omissions::{self, Omission, OmissionReason, STAYS_ACTIVE};
 use super::search::SearchHit;
 use crate::auth::{Action, Caller};
 use crate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
-use crate::domain::discovery::records;
 use crate::domain::operation::config_kind::{BulkOperation, ConfigKind};
+use crate::domain::service_records;
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Removes the configs that must not be copied. Returns them, and the gray releases and rollouts of
@@ -33,11 +33,12 @@ pub(super) fn endpoint_gap(
     endpoints: &ServiceEndpoints,
 ) -> Option<Omission> {
     let service = &endpoints.service;
-    let effect = match caller.can(service, Action::Read).then(|| records::snapshot(node, service)) {
-        Some(service) if service.instances.is_empty() => "has none",
-        Some(service) if service.is_ephemeral || !endpoints.is_own() => return None,
-        Some(_) | None => "this change does not carry",
-    };
+    let effect =
+        match caller.can(service, Action::Read).then(|| service_records::snapshot(node, service)) {
+            Some(service) if service.instances.is_empty() => "has none",
+            Some(service) if service.is_ephemeral || !endpoints.is_own() => return None,
+            Some(_) | None => "this change does not carry",
+        };
     Some(endpoints.omission(key.parts(), effect))
 }
 

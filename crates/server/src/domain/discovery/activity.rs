@@ -8,13 +8,13 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::outage_record::Outage;
-use super::records::Service;
 use super::state::Naming;
 use super::timeline::event::{ServiceEvent, ServiceEventKind};
 use super::timeline::{QUERY_TIMEOUT, ServiceTimeline};
 use super::verdict::{ServiceFacts, Turnover};
 use crate::domain::applications::usage::{ClientRead, ReadProtocol, Usage};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
+use crate::domain::service_records::Service;
 use crate::platform::clock;
 
 /// Maximum time between a change and its arrival on this node.

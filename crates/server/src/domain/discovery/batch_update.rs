@@ -8,11 +8,11 @@ use tokio::time::Instant as Moment;
 
 use super::draining;
 use super::instances::wait_for_registrations;
-use super::records::{self, InstanceOverride};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
+use crate::domain::service_records::{self, InstanceOverride};
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
 #[derive(Debug, Clone, Default)]
@@ -41,7 +41,7 @@ fn find(
     key: &ServiceKey,
     addresses: &[InstanceAddress],
 ) -> Result<Vec<Instance>, NamingError> {
-    let existing = records::snapshot(node, key).instances;
+    let existing = service_records::snapshot(node, key).instances;
     let find = |address: &InstanceAddress| {
         let found = existing.iter().find(|it| it.instance_address() == *address).cloned();
         let InstanceAddress { ip, port, cluster } = address;

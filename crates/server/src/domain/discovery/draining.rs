@@ -13,14 +13,16 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::records::{self, InstanceOverride, Versioned, hold_key, instance_override};
 use super::{BEST_EFFORT_TIMEOUT, write_kv};
 use crate::auth::{Allowed, Read, Write};
 use crate::domain::operation::kv;
 use crate::domain::operation::naming_error::NamingError;
+use crate::domain::service_records::{
+    self, InstanceOverride, Versioned, hold_key, instance_override,
+};
 
 pub(super) fn override_key(key: &ServiceKey, instance: &Instance) -> KvKey {
-    records::override_key(key, &instance.ip, instance.port, instance.cluster())
+    service_records::override_key(key, &instance.ip, instance.port, instance.cluster())
 }
 
 const fn delete(key: KvKey, precondition: Precondition) -> KvOp {
@@ -29,7 +31,7 @@ const fn delete(key: KvKey, precondition: Precondition) -> KvOp {
 
 /// Returns the addresses whose own registration is enabled, regardless of overrides.
 pub(super) fn self_enabled(node: &Node, key: &ServiceKey) -> BTreeSet<InstanceAddress> {
-    let persistent = records::instances(&node.store().snapshot(), key);
+    let persistent = service_records::instances(&node.store().snapshot(), key);
     let all = persistent.into_iter().map(|it| it.value).chain(node.naming().view(key).instances);
     all.filter(|it| it.enabled).map(|it| it.instance_address()).collect()
 }
@@ -79,7 +81,7 @@ pub(crate) async fn before_registration(
     instances: &[Instance],
     deadline: Instant,
 ) {
-    if !node.store().with_state(|state| records::has_overrides(state, key)) {
+    if !node.store().with_state(|state| service_records::has_overrides(state, key)) {
         return;
     }
     let mut writes = Vec::new();
@@ -112,7 +114,7 @@ pub(super) async fn hold_if_disabled(
     address: &InstanceAddress,
     deadline: Instant,
 ) -> bool {
-    let kv_key = records::override_key(key, &address.ip, address.port, &address.cluster);
+    let kv_key = service_records::override_key(key, &address.ip, address.port, &address.cluster);
     let stored = node.store().with_state(|state| instance_override(state, &kv_key));
     let Some(stored) = stored.filter(|it| !it.value.enabled) else { return false };
     if node.naming().publishers(key).iter().any(|(client, instances)| {

@@ -23,12 +23,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use self::failure::{CheckFailure, FailedCheck};
 use self::mysql::MysqlLogin;
-use super::checker::{parse_header, request_target, split_headers};
 use super::health_update::write_health;
-use super::records::{self as naming_records, Checker, Cluster};
 use super::state::Naming;
 use super::switches::{CheckIntervals, Switches};
 use crate::auth::records::{self, AuthMode, ModeRecord};
+use crate::domain::service_records::checker::{parse_header, request_target, split_headers};
+use crate::domain::service_records::{self as naming_records, Checker, Cluster};
 use crate::platform::{blocking, clock};
 
 /// The released log target, which operators' filters name.

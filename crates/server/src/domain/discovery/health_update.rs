@@ -5,12 +5,12 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::InstanceLocation;
-use super::records::{self, Versioned};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::kv;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
+use crate::domain::service_records::{self, Versioned};
 
 /// Sets a persistent instance's health manually. Its cluster must have health checks disabled.
 pub(crate) async fn set_health(
@@ -21,10 +21,10 @@ pub(crate) async fn set_health(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     let state = node.store().snapshot();
-    let settings = records::settings(&state, key);
+    let settings = service_records::settings(&state, key);
     let checker =
         settings.and_then(|settings| Some(settings.value.clusters.get(cluster)?.checker.clone()));
-    if checker != Some(records::Checker::None) {
+    if checker != Some(service_records::Checker::None) {
         let service = key.grouped_name();
         let text = format!("health check is still working, service: {service}, cluster: {cluster}");
         return Err(NamingError::new(NamingCode::Server, text));
@@ -42,10 +42,10 @@ pub(crate) async fn write_health(
     cause: ChangeCause,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    let kv_key = records::instance_key(key, ip, port);
+    let kv_key = service_records::instance_key(key, ip, port);
     let written = update_kv(node, Subject::Service(key.clone()), deadline, |state| {
-        let current =
-            records::instance(state, &kv_key).filter(|current| current.value.healthy != is_healthy);
+        let current = service_records::instance(state, &kv_key)
+            .filter(|current| current.value.healthy != is_healthy);
         let address = current.as_ref().map(|current| current.value.instance_address());
         let write = current.map(|Versioned { value, revision: at }| {
             let next = Instance { healthy: is_healthy, ..value };

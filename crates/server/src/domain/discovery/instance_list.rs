@@ -7,10 +7,10 @@ use quorate_core::naming::ServiceKey;
 use quorate_core::naming::filter::InstanceFilter;
 use tokio::time::Instant;
 
-use super::records::snapshot;
 use super::service_info::{CachedBody, ListFormat, with_timestamp, write};
 use super::state::Naming;
 use crate::auth::{Allowed, Read};
+use crate::domain::service_records::snapshot;
 
 /// Maximum age of a cached list's `lastRefTime`. It is renewed even without a change, because some
 /// clients treat a response with an unchanged `lastRefTime` as stale and keep requesting it.

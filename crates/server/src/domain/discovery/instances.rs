@@ -14,13 +14,13 @@ use quorate_raft::node::Node;
 use tokio::time::{Instant, timeout_at};
 
 use super::InstanceLocation;
-use super::records::{self, InstanceOverride, Service, snapshot};
 use super::{BEST_EFFORT_TIMEOUT, draining, write_kv};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
+use crate::domain::service_records::{self, InstanceOverride, Service, snapshot};
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::instances";
@@ -62,7 +62,7 @@ fn check_kind(
 ) -> Result<(), NamingError> {
     let has_others = if is_ephemeral {
         node.store().with_state(|state| {
-            state.has_non_auth_kv_entries() && records::has_instances(state, key)
+            state.has_non_auth_kv_entries() && service_records::has_instances(state, key)
         })
     } else {
         node.naming().is_published(key)
@@ -172,7 +172,7 @@ pub(crate) async fn deregister_at(
 }
 
 fn is_persistent(node: &Node, key: &ServiceKey, address: &InstanceAddress) -> bool {
-    let kv_key = records::instance_key(key, &address.ip, address.port);
+    let kv_key = service_records::instance_key(key, &address.ip, address.port);
     node.store()
         .with_state(|state| state.has_non_auth_kv_entries() && state.kv_entry(&kv_key).is_some())
 }
@@ -206,7 +206,7 @@ impl StaleOverrides {
         Self(node.store().with_state(|state| {
             let cells = addresses
                 .iter()
-                .map(|it| records::override_key(key, &it.ip, it.port, &it.cluster))
+                .map(|it| service_records::override_key(key, &it.ip, it.port, &it.cluster))
                 .filter(|_| state.has_non_auth_kv_entries());
             let with_revision = |kv_key| Some((state.kv_entry(&kv_key)?.modify_revision, kv_key));
             cells.filter_map(with_revision).map(|(at, kv_key)| (kv_key, at)).collect()
@@ -221,7 +221,7 @@ impl StaleOverrides {
         client: &ClientId,
         next: &[Instance],
     ) -> Self {
-        if !node.store().with_state(|state| records::has_overrides(state, key)) {
+        if !node.store().with_state(|state| service_records::has_overrides(state, key)) {
             return Self(Vec::new());
         }
         let next: BTreeSet<InstanceAddress> = next.iter().map(Instance::instance_address).collect();
@@ -297,8 +297,8 @@ pub(crate) async fn register_persistent(
 ) -> Result<(), NamingError> {
     check_kind(node, key, false, "register")?;
     draining::before_registration(node, key, None, std::slice::from_ref(instance), deadline).await;
-    let kv_key = records::instance_key(key, &instance.ip, instance.port);
-    let before = node.store().with_state(|state| records::instance(state, &kv_key));
+    let kv_key = service_records::instance_key(key, &instance.ip, instance.port);
+    let before = node.store().with_state(|state| service_records::instance(state, &kv_key));
     let write = KvOp { precondition: Precondition::Any, ..kv::put(kv_key, instance, None) };
     write_kv(node, key, vec![write], deadline).await?;
     if let Some(effect) = ChangeEffect::between(before.as_ref().map(|it| &it.value), instance) {
@@ -329,8 +329,10 @@ pub(crate) async fn deregister_persistent(
     let is_it = |it: &&Instance| it.ip == *ip && it.port == *port;
     let existing = snapshot(node, key).instances;
     let cluster = existing.iter().find(is_it).map_or(&**cluster, Instance::cluster);
-    let cells =
-        [records::instance_key(key, ip, *port), records::override_key(key, ip, *port, cluster)];
+    let cells = [
+        service_records::instance_key(key, ip, *port),
+        service_records::override_key(key, ip, *port, cluster),
+    ];
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).into(), deadline).await?;
     let removed = InstanceAddress { cluster: cluster.into(), ..address.clone() };
@@ -347,8 +349,8 @@ async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) 
     if settings.is_some() || !instances.is_empty() {
         return;
     }
-    let value = records::ServiceSettings::default();
-    let mut write = kv::put(records::service_key(key), &value, None);
+    let value = service_records::ServiceSettings::default();
+    let mut write = kv::put(service_records::service_key(key), &value, None);
     if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
     }
@@ -420,7 +422,7 @@ pub(crate) async fn update_override(
     deadline: Instant,
     change: impl Fn(InstanceOverride) -> InstanceOverride,
 ) -> Result<(), NamingError> {
-    let kv_key = records::override_key(key, ip, port, cluster);
+    let kv_key = service_records::override_key(key, ip, port, cluster);
     let subject = Subject::Service(ServiceKey::clone(key));
     let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
     let is_self_enabled = draining::self_enabled(node, key).contains(&address);

@@ -14,8 +14,8 @@ use parking_lot::{Mutex, MutexGuard};
 use quorate_core::naming::{Instance, InstanceId, ServiceKey};
 use tokio::time::Instant;
 
-use super::records::Service;
 use super::service_info::InstanceListCache;
+use crate::domain::service_records::Service;
 
 const SHARDS: usize = 64;
 /// Maximum number of tracked services per shard. A full shard is cleared, which costs at most one

@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use super::InstanceLocation;
 use super::instances::{update_override, wait_for_registrations};
-use super::records::{self, InstanceOverride, snapshot};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::naming_error::NamingError;
+use crate::domain::service_records::{self, InstanceOverride, snapshot};
 
 /// The kind of a batch metadata change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +42,10 @@ pub(crate) async fn edit_metadata(
     if let MetadataEdit::Put { max } = edit {
         let state = node.store().snapshot();
         for (InstanceAddress { ip, port, cluster }, _) in &selected {
-            let stored =
-                records::instance_override(&state, &records::override_key(key, ip, *port, cluster));
+            let stored = service_records::instance_override(
+                &state,
+                &service_records::override_key(key, ip, *port, cluster),
+            );
             let before = stored.map(|it| it.value).unwrap_or_default();
             before.check_growth(&before.metadata.with(metadata), max)?;
         }

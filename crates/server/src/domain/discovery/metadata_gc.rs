@@ -11,8 +11,8 @@ use quorate_core::time::Revision;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::instances;
-use super::records::HOLD_SUFFIX;
 use super::state::Naming;
+use crate::domain::service_records::HOLD_SUFFIX;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::metadata_gc";

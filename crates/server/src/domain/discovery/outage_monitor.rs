@@ -19,10 +19,9 @@ use super::activity::{self, DETECTION_MS, ServiceActivity};
 use super::failed_starts::{self, FailingProgram};
 use super::outage_record::{self, Outage};
 use super::outages::{self, OutageCounts, has_serving_instance, is_serving};
-use super::records::Service;
 use super::state::Naming;
 use super::verdict::ServiceFacts;
-use super::{records, services, write_kv};
+use super::{services, write_kv};
 use crate::domain::events::event::EventService;
 use crate::domain::events::invalidation::InvalidationSubject;
 use crate::domain::events::ring;
@@ -30,6 +29,8 @@ use crate::domain::operation::error::OperationError;
 use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::operation::turns::in_turns;
+use crate::domain::service_records;
+use crate::domain::service_records::Service;
 use crate::platform::blocking;
 use crate::platform::clock;
 
@@ -235,7 +236,7 @@ impl OutageMonitor {
                 continue;
             };
             let known_ms = self.undecided.remove(&service);
-            let current = records::snapshot(node, &service);
+            let current = service_records::snapshot(node, &service);
             if activity.is_deleted(&current) {
                 // After a restart, its tombstones would list the service again.
                 node.naming().remove_service(&service);
@@ -373,7 +374,7 @@ impl OutageMonitor {
             let event = EventService { recovered_ms, ..record.value.to_event(service) };
             return Some((delete_record(service, record.revision), event));
         }
-        if activity.is_deleted(&records::snapshot(node, service)) {
+        if activity.is_deleted(&service_records::snapshot(node, service)) {
             self.set_pending(service, None);
         }
         let mut outage = outages::find(&self.naming, service)?;
@@ -395,7 +396,7 @@ impl OutageMonitor {
         let before = std::mem::take(&mut self.abandoned);
         let mut writes = Vec::new();
         for (service, activity) in activity::gather(node, tracked).await.0 {
-            let current = records::snapshot(node, &service);
+            let current = service_records::snapshot(node, &service);
             let is_over = |it: Outage| {
                 activity.is_deleted(&current)
                     || !self.is_down(&current, &activity, Some(it))

@@ -5,8 +5,8 @@ use quorate_core::naming::{ChangeCause, ServiceKey};
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
-use super::records::{self, Versioned};
 use crate::domain::events::event::EventService;
+use crate::domain::service_records::{self, Versioned};
 
 const PREFIX: &str = "outage\u{2}";
 
@@ -45,7 +45,7 @@ pub(super) fn key(service: &ServiceKey) -> KvKey {
 }
 
 pub(super) fn get(state: &State, service: &ServiceKey) -> Option<Versioned<Outage>> {
-    state.kv_entry(&key(service)).and_then(|entry| records::read(entry))
+    state.kv_entry(&key(service)).and_then(|entry| service_records::read(entry))
 }
 
 /// Returns the services that have a record.

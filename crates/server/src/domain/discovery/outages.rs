@@ -9,9 +9,10 @@ use quorate_core::model::kv::{SEPARATOR, Table};
 use quorate_core::naming::{Instance, ServiceKey};
 use quorate_raft::node::Node;
 
+use super::outage_record;
 pub use super::outage_record::Outage;
 use super::state::Naming;
-use super::{outage_record, records};
+use crate::domain::service_records;
 
 /// Maximum number of outages in all namespaces.
 const MAX_OUTAGES: u64 = 8000;
@@ -74,7 +75,7 @@ fn is_served_by_application(node: &Node, key: &ServiceKey) -> Option<bool> {
     let names = str::from_utf8(&content).ok()?.split(',').take(MAX_APPLICATIONS);
     let mut services =
         names.flat_map(|it| ServiceKey::new(key.namespace(), key.group(), it.trim()));
-    let is_empty = records::snapshot(node, key).instances.is_empty();
+    let is_empty = service_records::snapshot(node, key).instances.is_empty();
     Some(is_empty && services.any(|it| has_serving_instance(node, &it)))
 }
 
@@ -82,11 +83,11 @@ fn is_served_by_application(node: &Node, key: &ServiceKey) -> Option<bool> {
 /// at the first one.
 pub(super) fn has_serving_instance(node: &Node, key: &ServiceKey) -> bool {
     let (state, prefix) = (node.store().snapshot(), format!("{}{SEPARATOR}", key.as_str()));
-    if records::has_overrides(&state, key) {
-        return records::snapshot(node, key).instances.iter().any(Instance::is_serving);
+    if service_records::has_overrides(&state, key) {
+        return service_records::snapshot(node, key).instances.iter().any(Instance::is_serving);
     }
     let entries = state.kv_entries_with_prefix(Table::Instance, &prefix);
-    let mut persistent = entries.filter_map(|(_, entry)| records::read::<Instance>(entry));
+    let mut persistent = entries.filter_map(|(_, entry)| service_records::read::<Instance>(entry));
     node.naming().has_serving_record(key) || persistent.any(|it| it.value.is_serving())
 }
 

@@ -8,9 +8,9 @@ use quorate_core::naming::registry::node_records::SetId;
 use quorate_core::naming::{ClientId, Instance, ServiceKey};
 use quorate_raft::node::Node;
 
-use super::records::{self, Versioned};
 use crate::auth::{Allowed, Read};
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::domain::service_records::{self, Versioned};
 
 /// One client's instances in one service.
 #[derive(Debug, Clone)]
@@ -63,7 +63,7 @@ fn with_persistent(
         .filter_map(|(key, _)| key.service())
         .collect();
     for service in cancellation.until_canceled(&services) {
-        let instances = records::instances(&state, service).into_iter();
+        let instances = service_records::instances(&state, service).into_iter();
         let persistent = instances.map(|Versioned { value, .. }| persistent(service, value));
         all.extend(persistent.filter(|it| only.is_none_or(|only| only == it.client)));
     }
@@ -78,7 +78,7 @@ pub(crate) fn publishers_of(node: &Node, key: &Allowed<Read, ServiceKey>) -> Vec
         Publisher { client, service: service.clone(), instances }
     });
     let mut all: Vec<Publisher> = ephemeral.collect();
-    let existing = records::instances(&node.store().snapshot(), service).into_iter();
+    let existing = service_records::instances(&node.store().snapshot(), service).into_iter();
     all.extend(existing.map(|Versioned { value, .. }| persistent(service, value)));
     all
 }

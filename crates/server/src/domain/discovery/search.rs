@@ -6,13 +6,13 @@ use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use serde::{Deserialize, Serialize};
 
 use super::outages::{self, Outage};
-use super::records::{self, Service};
 use super::services;
 use super::state::Naming;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::{glob, name_filter};
 use crate::domain::ListSlice;
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::domain::service_records::{self, Service};
 
 /// The criteria of a service search.
 #[derive(Debug, Clone)]
@@ -147,7 +147,7 @@ pub(crate) fn find(
         filter;
     let mut keys = listed(naming, caller, namespace.as_deref(), cancellation);
     keys.retain(|key| [key.name(), key.group()].iter().any(|it| name_filter::matches(name, it)));
-    let snapshot = |key: &ServiceKey| records::snapshot(&naming.node, key);
+    let snapshot = |key: &ServiceKey| service_records::snapshot(&naming.node, key);
     if address.is_empty() && metadata.0.is_empty() && statuses.is_empty() && !is_by_health {
         return ListSlice::select(keys, *skip, *limit)
             .map(|key| summarize(naming, caller, &snapshot(&key)));
@@ -185,7 +185,7 @@ pub(crate) fn instances(
     search: &InstanceSearch<'_>,
 ) -> Option<(Service, ListSlice<Instance>)> {
     let InstanceSearch { cluster, address, metadata, skip, limit } = search;
-    let service = Some(records::snapshot(&naming.node, key))
+    let service = Some(service_records::snapshot(&naming.node, key))
         .filter(|service| service.exists || outages::find(naming, key).is_some())?;
     let mut found: Vec<&Instance> = service.instances.iter().collect();
     found.retain(|it| {

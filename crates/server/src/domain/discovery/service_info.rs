@@ -9,7 +9,7 @@ use quorate_core::naming::{Instance, Metadata, ServiceKey};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::records::Service;
+use crate::domain::service_records::Service;
 
 /// Maximum total size of the cached instance lists. Beyond it the cache is cleared.
 const MAX_CACHE_BYTES: usize = 64 << 20;

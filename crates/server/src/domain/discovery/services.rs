@@ -8,7 +8,6 @@ use quorate_core::naming::{Metadata, ServiceKey};
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use super::records::{self, Cluster, Selector, Service, ServiceSettings, Versioned};
 use super::state::Naming;
 use super::{outage_record, outages, write_kv};
 use crate::auth::{Allowed, Caller, Read, Write};
@@ -18,6 +17,9 @@ use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 use crate::domain::operation::propose::{DELIVERY_LEVEL, update_kv};
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::domain::service_records::{
+    self, Cluster, Selector, Service, ServiceSettings, Versioned,
+};
 
 /// Tells a node that an empty service was deleted.
 pub(crate) const REMOVE_SERVICE: PeerMethod<ServiceKey, ()> =
@@ -39,7 +41,7 @@ pub(crate) async fn create(
     }
     let settings =
         ServiceSettings { protect_threshold: finite(settings.protect_threshold), ..settings };
-    let write = kv::put(records::service_key(key), &settings, None);
+    let write = kv::put(service_records::service_key(key), &settings, None);
     match write_kv(node, key, vec![write], deadline).await {
         Ok(_) => Ok(()),
         Err(OperationError::Exists { .. }) => Err(exists()),
@@ -65,14 +67,14 @@ async fn change(
 ) -> Result<(), NamingError> {
     let changed = update_kv(node, Subject::Service(key.clone()), deadline, |state| {
         // If the service has instances, they determine whether it is ephemeral.
-        let is_ephemeral = records::snapshot(node, key).is_ephemeral;
-        let (before, at) = match records::settings(state, key) {
+        let is_ephemeral = service_records::snapshot(node, key).is_ephemeral;
+        let (before, at) = match service_records::settings(state, key) {
             Some(Versioned { value, revision: at }) => {
                 (ServiceSettings { is_ephemeral, ..value }, Some(at))
             }
             None => (ServiceSettings { is_ephemeral, ..ServiceSettings::default() }, None),
         };
-        Ok((vec![kv::put(records::service_key(key), &change(before), at)], ()))
+        Ok((vec![kv::put(service_records::service_key(key), &change(before), at)], ()))
     });
     changed.await.map(drop)
 }
@@ -92,7 +94,7 @@ pub(crate) async fn update(
     ServiceOptions { protect_threshold, selector, metadata }: ServiceOptions,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    if !records::snapshot(node, key).exists {
+    if !service_records::snapshot(node, key).exists {
         return Err(not_found(key));
     }
     change(node, key, deadline, |before| ServiceSettings {
@@ -112,7 +114,7 @@ pub(crate) async fn set_cluster(
     cluster: Cluster,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    if !records::snapshot(node, key).exists {
+    if !service_records::snapshot(node, key).exists {
         let (group, service) = (key.group(), key.name());
         let text = format!("service not found groupName: {group},serviceName: {service}");
         return Err(NamingError::new(NamingCode::Server, text));
@@ -136,7 +138,7 @@ pub(crate) async fn remove(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     let node = &naming.node;
-    let service = records::snapshot(node, key);
+    let service = service_records::snapshot(node, key);
     if !service.exists && outages::find(naming, key).is_none() {
         return Err(not_found(key));
     }
@@ -152,7 +154,7 @@ pub(crate) async fn remove(
     let overrides =
         state.kv_entries_with_prefix(Table::Overlay, &prefix).map(|(key, _)| key.clone());
     let outage = (node.feature_level() >= DELIVERY_LEVEL).then(|| outage_record::key(key));
-    let cells = std::iter::once(records::service_key(key)).chain(overrides).chain(outage);
+    let cells = std::iter::once(service_records::service_key(key)).chain(overrides).chain(outage);
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).collect(), deadline).await?;
     // Each node keeps an empty service listed for a minute, so notify all nodes to drop it now. A node
@@ -163,12 +165,12 @@ pub(crate) async fn remove(
 
 /// Returns a service's current state, whether or not it exists.
 pub(crate) fn snapshot(node: &Node, key: &Allowed<Read, ServiceKey>) -> Service {
-    records::snapshot(node, key)
+    service_records::snapshot(node, key)
 }
 
 /// Returns a service, or an error if it does not exist.
 pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Service, NamingError> {
-    let service = records::snapshot(node, key);
+    let service = service_records::snapshot(node, key);
     if service.exists {
         return Ok(service);
     }
@@ -181,19 +183,20 @@ pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Servic
 pub(crate) fn has_instances_or_settings(node: &Node, key: &ServiceKey) -> bool {
     let is_replicated = || {
         let state = node.store().snapshot();
-        records::settings(&state, key).is_some() || !records::instances(&state, key).is_empty()
+        service_records::settings(&state, key).is_some()
+            || !service_records::instances(&state, key).is_empty()
     };
     node.naming().is_published(key) || is_replicated()
 }
 
 /// Returns whether a service has stored settings, or has or recently had instances.
 pub(crate) fn is_known(node: &Node, key: &ServiceKey) -> bool {
-    records::snapshot(node, key).exists
+    service_records::snapshot(node, key).exists
 }
 
 /// Like [`is_known`], for an authorized key.
 pub(crate) fn exists<A>(node: &Node, key: &Allowed<A, ServiceKey>) -> bool {
-    records::snapshot(node, key).exists
+    service_records::snapshot(node, key).exists
 }
 
 /// Returns the error that Nacos's catalog API gives for an unknown service.
@@ -211,7 +214,7 @@ pub(crate) fn get_cluster(
     key: &Allowed<Read, ServiceKey>,
     cluster: Option<&str>,
 ) -> Result<Service, NamingError> {
-    let mut service = records::snapshot(node, key);
+    let mut service = service_records::snapshot(node, key);
     if !service.exists {
         return Err(not_in_catalog(key));
     }

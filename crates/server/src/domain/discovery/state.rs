@@ -19,13 +19,13 @@ use tokio::time::Instant;
 use super::health_check::schedule::Schedule;
 use super::list_changes::ListChanges;
 use super::outage_record::Outage;
-use super::records;
 use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
 use crate::domain::events::invalidation::InvalidationLog;
 use crate::domain::operation::naming_error::NamingError;
+use crate::domain::service_records;
 use crate::platform::address_filter::AddressFilter;
 use crate::platform::cpu_stats::CpuUsage;
 use crate::telemetry::metrics::Metrics;
@@ -78,7 +78,7 @@ impl Naming {
         // reference cycle.
         let store = Arc::clone(node.store());
         node.naming().set_override_lookup(Box::new(move |key, instance| {
-            records::effective_metadata(&store, key, instance)
+            service_records::effective_metadata(&store, key, instance)
         }));
         Self {
             node,

@@ -26,11 +26,11 @@ use tokio::time::{Instant, sleep, timeout};
 use self::event::{ServiceEvent, ServiceEventKind};
 use self::file::TimelineFile;
 use self::history::{EventHistory, NodeEvents};
-use super::records;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
 use super::verdict::{LOSS_WINDOW_MS, Turnover};
 use crate::domain::applications::model::activity::HttpRegistrants;
+use crate::domain::service_records;
 use crate::platform::{blocking, clock};
 
 /// The released log target, which operators' filters name.
@@ -225,7 +225,7 @@ impl ServiceTimeline {
         if (entry.effect, entry.cause) != (ChangeEffect::Unhealthy, ChangeCause::HealthCheck) {
             return None;
         }
-        let key = records::instance_key(service, &entry.address.ip, entry.address.port);
+        let key = service_records::instance_key(service, &entry.address.ip, entry.address.port);
         self.naming.health_checks.lock().last_failure(&key).map(UnhealthyCause::from_check)
     }
 }

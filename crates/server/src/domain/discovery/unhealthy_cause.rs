@@ -11,11 +11,11 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::health_check::failure::{CheckFailure, FailedCheck};
-use super::records::{self, Service};
 use super::state::Naming;
 use crate::domain::operation::peer_query::{
     PeerMethod, PeerQuery, PeerResponses, UnhealthyCausesParams,
 };
+use crate::domain::service_records::{self, Service};
 use crate::platform::clock;
 
 /// Returns why each instance is unhealthy, if the node checks or owns it.
@@ -118,11 +118,11 @@ pub(crate) fn local_causes(
     instances: &[InstanceAddress],
 ) -> Vec<Option<UnhealthyCause>> {
     let node = naming.node.status().local_member.http;
-    let current = records::snapshot(&naming.node, service).instances;
+    let current = service_records::snapshot(&naming.node, service).instances;
     let timeouts: BTreeMap<InstanceAddress, Duration> =
         current.iter().map(|it| (it.instance_address(), it.metadata.heartbeat_timeout())).collect();
     let causes = instances.iter().map(|address| {
-        let key = records::instance_key(service, &address.ip, address.port);
+        let key = service_records::instance_key(service, &address.ip, address.port);
         let failed_check = naming.health_checks.lock().last_failure(&key);
         let cause = failed_check.map(UnhealthyCause::from_check).or_else(|| {
             let client = ClientId::for_address(&address.ip, address.port);

@@ -1,6 +1,8 @@
 //! Adapts and compares health checkers. Nacos stores values that it ignores and that Quorate rejects.
 
-use quorate::domain::discovery::checker::{Checker, CheckerSpec, parse_header, split_headers};
+use quorate::domain::service_records::checker::{
+    Checker, CheckerSpec, parse_header, split_headers,
+};
 use serde_json::{Value, json};
 
 use super::nacos_client::{Instance, NacosCluster};

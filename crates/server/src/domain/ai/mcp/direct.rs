@@ -16,10 +16,10 @@ use crate::auth::AiName;
 use crate::domain::ai::documents::encode;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-use crate::domain::discovery::records::{self, Checker, Cluster};
 use crate::domain::operation::kv;
 use crate::domain::operation::propose::DELIVERY_LEVEL;
 pub(super) use crate::domain::operation::registry_document::MAX_ADDRESSES;
+use crate::domain::service_records::{self, Checker, Cluster};
 
 /// The service metadata key with which Nacos marks the services of `DIRECT` endpoints.
 const MARK: &str = "__nacos.ai.mcp.service__";
@@ -62,12 +62,12 @@ fn digest(addresses: &[FixedAddress]) -> String {
 }
 
 fn metadata(state: &State, service: &ServiceKey) -> Metadata {
-    records::settings(state, service).map(|it| it.value.metadata).unwrap_or_default()
+    service_records::settings(state, service).map(|it| it.value.metadata).unwrap_or_default()
 }
 
 /// Returns the addresses of a service's persistent instances.
 pub(super) fn registered(state: &State, service: &ServiceKey) -> Vec<FixedAddress> {
-    let instances = records::instances(state, service);
+    let instances = service_records::instances(state, service);
     let mut addresses: Vec<_> = instances.iter().map(|it| FixedAddress::from(&it.value)).collect();
     addresses.sort_unstable();
     addresses
@@ -142,9 +142,10 @@ fn replace_instances(
 ) -> Vec<KvOp> {
     let (mut obsolete, mut writes) = (instance_keys(state, service), Vec::new());
     for instance in addresses.iter().filter_map(|address| address.instance().ok()) {
-        let key = records::instance_key(service, &instance.ip, instance.port);
+        let key = service_records::instance_key(service, &instance.ip, instance.port);
         let is_kept = existing == ExistingInstances::Keep;
-        let overlay = records::override_key(service, &instance.ip, instance.port, DEFAULT_CLUSTER);
+        let overlay =
+            service_records::override_key(service, &instance.ip, instance.port, DEFAULT_CLUSTER);
         obsolete.retain(|other| *other != key && (!is_kept || *other != overlay));
         if !is_kept || state.kv_entry(&key).is_none() {
             writes.push(put(key, &instance));
@@ -160,10 +161,10 @@ pub(super) fn set(
     listed: &[FixedAddress],
     existing: ExistingInstances,
 ) -> Vec<KvOp> {
-    let key = records::service_key(service);
+    let key = service_records::service_key(service);
     let revision = state.kv_entry(&key).map(|entry| entry.modify_revision);
     let is_kept = existing == ExistingInstances::Keep;
-    let stored = records::settings(state, service).filter(|_| is_kept);
+    let stored = service_records::settings(state, service).filter(|_| is_kept);
     let mut settings = stored.map(|it| it.value).unwrap_or_default();
     let unchecked = Cluster { checker: Checker::None, ..Cluster::default() };
     settings.clusters.entry(DEFAULT_CLUSTER.to_owned()).or_insert(unchecked);
@@ -187,20 +188,25 @@ pub(super) fn apply(state: &State, service: &ServiceKey, listed: &[FixedAddress]
     if !listed.is_empty() {
         return set(state, service, listed, ExistingInstances::Keep);
     }
-    let Some(mut stored) = records::settings(state, service).filter(|_| !addresses.is_empty())
+    let Some(mut stored) =
+        service_records::settings(state, service).filter(|_| !addresses.is_empty())
     else {
         return remove(state, service);
     };
     let marks: Metadata = [(SOURCE, ""), (UNLISTED, "")].into_iter().collect();
     stored.value.metadata = stored.value.metadata.without(&marks);
     let mut writes = replace_instances(state, service, &addresses, ExistingInstances::Keep);
-    writes.push(kv::put(records::service_key(service), &stored.value, Some(stored.revision)));
+    writes.push(kv::put(
+        service_records::service_key(service),
+        &stored.value,
+        Some(stored.revision),
+    ));
     writes
 }
 
 /// Returns the writes that delete a service with its persistent instances.
 pub(super) fn remove(state: &State, service: &ServiceKey) -> Vec<KvOp> {
-    let key = records::service_key(service);
+    let key = service_records::service_key(service);
     let revision = state.kv_entry(&key).map(|entry| entry.modify_revision);
     let precondition = revision.map_or(Precondition::Any, Precondition::Written);
     let instances = instance_keys(state, service).into_iter().map(delete);

@@ -13,7 +13,7 @@ use crate::auth::MCP_ENDPOINTS_GROUP;
 use crate::domain::ai::documents::{JsonMap, shortened};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
-use crate::domain::discovery::records;
+use crate::domain::service_records;
 
 /// The server field that holds this configuration.
 pub(super) const REMOTE_CONFIG: &str = "remoteServerConfig";
@@ -301,7 +301,8 @@ impl RemoteConfig {
     ) -> McpEndpoints {
         let own = self.own_service(namespace);
         let live = |service: &ServiceKey| {
-            let mut found = records::snapshot_in(state, service, node.naming().view(service));
+            let mut found =
+                service_records::snapshot_in(state, service, node.naming().view(service));
             let mut all = std::mem::take(&mut found.instances);
             let mut is_applied = true;
             if own.as_ref() == Some(service)

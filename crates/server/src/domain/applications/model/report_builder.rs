@@ -22,7 +22,7 @@ use crate::domain::applications::finding::ClientFinding;
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
 use crate::domain::applications::sdk;
 use crate::domain::applications::usage::{ClientRead, ReadProtocol, ReadVersion};
-use crate::domain::discovery::records;
+use crate::domain::service_records;
 use crate::platform::clock;
 
 /// Time that a client has to fetch a change. Some SDKs act on notifications only every 5 s.
@@ -40,8 +40,10 @@ pub(super) fn healthy_instances(
     service: &ServiceKey,
 ) -> HashMap<String, Vec<RegisteredInstance>> {
     let mut all = HashMap::<_, Vec<_>>::new();
-    for it in
-        records::snapshot(node, service).instances.iter().filter(|it| it.healthy && it.enabled)
+    for it in service_records::snapshot(node, service)
+        .instances
+        .iter()
+        .filter(|it| it.healthy && it.enabled)
     {
         let instance =
             RegisteredInstance { service: service.clone(), ip: it.ip.to_string(), port: it.port };
@@ -191,7 +193,7 @@ impl<'a> ReportBuilder<'a> {
         }
         let (key, clusters) = &lookup;
         let (service, down_since_ms) =
-            (records::snapshot(self.sources.node, key), (self.sources.down_since)(key));
+            (service_records::snapshot(self.sources.node, key), (self.sources.down_since)(key));
         let filter = InstanceFilter { clusters: clusters.clone(), healthy_only: true };
         let status =
             if filter.apply(&service.instances, None).instances.iter().any(|it| it.is_serving()) {

@@ -11,9 +11,10 @@ use crate::codec::shell;
 use crate::domain::discovery::activity::{self, ServiceActivity};
 use crate::domain::discovery::failed_starts::{self, FailingProgram};
 use crate::domain::discovery::outages::{self, OutageCounts};
+use crate::domain::discovery::services;
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::discovery::verdict::{ServiceFacts, ServiceVerdict, Turnover};
-use crate::domain::discovery::{records, services};
+use crate::domain::service_records;
 use crate::platform::blocking;
 
 /// Returns the problems that the viewer may see, and the reasons why some may be missing.
@@ -33,7 +34,7 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
                 all.iter().any(|it| !it.healthy) && all.iter().any(Instance::is_serving)
             };
             Vec::from_iter(
-                all.filter(|it| is_ailing(&records::snapshot(&owned_node, it).instances)),
+                all.filter(|it| is_ailing(&service_records::snapshot(&owned_node, it).instances)),
             )
         });
         let mut keys = scan.await;
@@ -71,7 +72,7 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
         SuspectChange::received(&state, &key.filter(may_read)?, receipt.revision, receipt.time_ms)
     };
     let problems = activities.iter().filter_map(|(key, activity)| {
-        let (service, outage) = (records::snapshot(node, key), outages::find(naming, key));
+        let (service, outage) = (service_records::snapshot(node, key), outages::find(naming, key));
         if outage.is_none() && !service.instances.iter().any(Instance::is_serving) {
             return None;
         }

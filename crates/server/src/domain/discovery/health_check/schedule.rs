@@ -217,7 +217,7 @@ mod tests {
     use quorate_core::model::kv::{KvOp, Mutation, Precondition};
     use quorate_core::time::{Revision, Timestamp};
 
-    use crate::domain::discovery::records::instance_key;
+    use crate::domain::service_records::instance_key;
 
     use super::*;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::sample::{MAX_ADDRESS_BYTES, MAX_ADDRESSES};
 use crate::domain::applications::application::RegisteredInstance;
-use crate::domain::discovery::records;
+use crate::domain::service_records;
 
 /// The healthy instances by client address.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub(crate) fn count_by_connection(
         if registered.is_empty() {
             continue;
         }
-        let instances = records::snapshot(node, &service).instances.into_iter();
+        let instances = service_records::snapshot(node, &service).instances.into_iter();
         let healthy: HashMap<_, _> = instances
             .filter(|it| it.healthy && it.enabled)
             .map(|it| (it.instance_address(), it))

@@ -18,9 +18,9 @@ use crate::api::params::naming as check;
 use crate::auth::{Action, Allowed, Write};
 use crate::domain::discovery::instances::{self, BeatOutcome};
 use crate::domain::discovery::metadata_edit::{self, MetadataEdit};
-use crate::domain::discovery::records::InstanceOverride;
 use crate::domain::discovery::{InstanceLocation, draining};
 use crate::domain::operation::naming_error::NamingCode;
+use crate::domain::service_records::InstanceOverride;
 
 /// The service, the instance, and whether the instance is ephemeral.
 type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);

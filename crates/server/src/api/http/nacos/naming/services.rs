@@ -16,13 +16,13 @@ use crate::auth::{Allowed, Read};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::decode;
 use crate::domain::Page;
-use crate::domain::discovery::checker::CheckerSpec;
-use crate::domain::discovery::records::{Checker, Cluster, Selector, ServiceSettings};
 use crate::domain::discovery::services::{self, ServiceOptions};
 use crate::domain::discovery::subscribe;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::peer_query::NodeScope;
 use crate::domain::operation::scan_cancellation::Cancellation;
+use crate::domain::service_records::checker::CheckerSpec;
+use crate::domain::service_records::{Checker, Cluster, Selector, ServiceSettings};
 
 pub(super) async fn create(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, settings) = {

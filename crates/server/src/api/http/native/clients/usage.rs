@@ -18,8 +18,8 @@ use crate::api::state::App;
 use crate::auth::Caller;
 use crate::domain::applications::usage::callers::{self, ServiceUse};
 use crate::domain::applications::usage::readers;
-use crate::domain::discovery::records;
 use crate::domain::discovery::search::{self, ServiceStatus};
+use crate::domain::service_records;
 
 /// Number of readers of each config in the response to a batch.
 const BATCH_READERS: usize = 3;
@@ -57,7 +57,7 @@ async fn report_readers(
 
 /// Returns the status of a service, unless it neither exists nor is listed as down.
 fn status_of(app: &App, caller: &Caller, key: &ServiceKey) -> Option<ServiceStatus> {
-    let service = records::snapshot(&app.node, key);
+    let service = service_records::snapshot(&app.node, key);
     let status = search::summarize(&app.naming, caller, &service).status;
     (service.exists || status == ServiceStatus::Down).then_some(status)
 }

@@ -1,5 +1,8 @@
 //! The replicated state of a service: settings, persistent instances and overrides, stored as JSON
-//! in three KV tables. [`snapshot`] merges it with the ephemeral instances.
+//! in three KV tables. [`snapshot`] merges it with the ephemeral instances. [`checker`] has the health
+//! checkers in the settings.
+
+pub mod checker;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +15,9 @@ use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use super::checker::Checker;
-use super::checker::CheckerSpec;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
+pub(crate) use crate::domain::service_records::checker::Checker;
+use crate::domain::service_records::checker::CheckerSpec;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::naming::records";
@@ -143,7 +146,7 @@ impl InstanceOverride {
     }
 
     /// Returns whether the instance is enabled, given the value that it registered.
-    pub(super) const fn enables(&self, is_self_enabled: bool) -> bool {
+    pub(crate) const fn enables(&self, is_self_enabled: bool) -> bool {
         self.enabled && (is_self_enabled || !self.yields)
     }
 
@@ -161,7 +164,7 @@ pub(crate) struct Versioned<T> {
     pub(crate) revision: Revision,
 }
 
-pub(super) fn read<T: DeserializeOwned>(entry: &KvEntry) -> Option<Versioned<T>> {
+pub(crate) fn read<T: DeserializeOwned>(entry: &KvEntry) -> Option<Versioned<T>> {
     match serde_json::from_slice(&entry.value) {
         Ok(value) => Some(Versioned { value, revision: entry.modify_revision }),
         Err(error) => {
@@ -197,11 +200,11 @@ pub(crate) fn override_key(service: &ServiceKey, ip: &str, port: u16, cluster: &
 }
 
 /// The suffix that turns the key of an override into that of a hold.
-pub(super) const HOLD_SUFFIX: &str = ":deleted";
+pub(crate) const HOLD_SUFFIX: &str = ":deleted";
 
 /// Returns the key of the hold that keeps an address disabled after its instance was deleted.
 /// Release 0.4 treats a hold as an override without an instance, and removes it after a minute.
-pub(super) fn hold_key(override_key: &KvKey) -> KvKey {
+pub(crate) fn hold_key(override_key: &KvKey) -> KvKey {
     KvKey::new(Table::Overlay, &format!("{}{HOLD_SUFFIX}", override_key.name))
 }
 
@@ -264,7 +267,7 @@ pub(crate) fn has_instances(state: &State, service: &ServiceKey) -> bool {
 }
 
 /// Returns whether a service has overrides or holds.
-pub(super) fn has_overrides(state: &State, service: &ServiceKey) -> bool {
+pub(crate) fn has_overrides(state: &State, service: &ServiceKey) -> bool {
     let prefix = || format!("{}{SEPARATOR}", service.as_str());
     state.has_non_auth_kv_entries()
         && state.kv_entries_with_prefix(Table::Overlay, &prefix()).next().is_some()

@@ -177,7 +177,7 @@ fn is_valid_path(path: &str) -> bool {
 
 /// Parses the `path` of an HTTP checker. The leading slash is optional, and characters outside
 /// ASCII are percent-encoded.
-pub(super) fn request_target(path: &str) -> Option<PathAndQuery> {
+pub(crate) fn request_target(path: &str) -> Option<PathAndQuery> {
     let path = utf8_percent_encode(path.strip_prefix('/').unwrap_or(path), &AsciiSet::EMPTY);
     format!("/{path}").parse().ok()
 }

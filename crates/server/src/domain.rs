@@ -26,6 +26,7 @@ pub mod policy;
 mod released_queries;
 #[cfg(test)]
 mod released_records;
+pub mod reports;
 pub mod rollout;
 pub mod service_records;
 

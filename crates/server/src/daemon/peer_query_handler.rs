@@ -19,7 +19,6 @@ use crate::domain::access::audit::{self, AUDIT_RECORDS, CHECK_AUDIT};
 use crate::domain::applications::model::sources::ClientSources;
 use crate::domain::applications::model::{CLIENTS, local};
 use crate::domain::applications::usage::attribution;
-use crate::domain::applications::usage::callers::{CALLERS, local_callers};
 use crate::domain::applications::usage::readers::{
     LAST_USES, READERS, local_last_uses, local_readers,
 };
@@ -45,6 +44,7 @@ use crate::domain::operation::peer_query::{
     ReadersParams, ReloadToParams, ResetParams, RolloutListenersParams, TimelineQuery,
     UnhealthyCausesParams, UsageQuery,
 };
+use crate::domain::reports::callers::{CALLERS, local_callers};
 use crate::domain::rollout::gates::instances::count_by_connection;
 use crate::domain::rollout::gates::listeners::local_listeners;
 use crate::domain::rollout::gates::runner::ROLLOUT_LISTENERS;

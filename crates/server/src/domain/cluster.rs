@@ -2,7 +2,7 @@
 //!
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
 //! - [`after_restore`]: the work that a restored cluster suspends.
-//! - [`health`], [`problems`]: the quorum, and the problems on Overview and in `quorate doctor`.
+//! - [`health`]: the quorum, and the nodes that threaten it.
 //! - [`capacity_alarms`]: the alarms for resources that all namespaces share.
 //! - [`grpc_connections`]: the queries that inspect and move each node's gRPC connections.
 //! - [`resource_counts`], [`traffic_history`]: the console's totals and the last hour's traffic.
@@ -13,6 +13,5 @@ pub(crate) mod capacity_alarms;
 pub(crate) mod encryption;
 pub(crate) mod grpc_connections;
 pub(crate) mod health;
-pub(crate) mod problems;
 pub mod resource_counts;
 pub(crate) mod traffic_history;

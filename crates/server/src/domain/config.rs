@@ -27,7 +27,6 @@ pub(crate) mod propose;
 pub(crate) mod read_tracker;
 pub mod registry_check;
 pub mod registry_gaps;
-pub mod replacement;
 pub(crate) mod request;
 pub mod restore;
 pub(crate) mod search;

@@ -18,7 +18,6 @@ use crate::auth::DenialSummary;
 use crate::codec::golden::assert_round_trip;
 use crate::domain::access::audit::NodeAuditCheck;
 use crate::domain::applications::model::report::NodeClients;
-use crate::domain::applications::usage::callers::NodeCallers;
 use crate::domain::applications::usage::readers::{NodeLastUses, NodeReaders};
 use crate::domain::cluster::health::{NodeAlarms, NodeProgress};
 use crate::domain::config::listener_clients::{ListenerList, NodeListeners};
@@ -30,6 +29,7 @@ use crate::domain::discovery::unhealthy_cause::UnhealthyCause;
 use crate::domain::operation::peer_query::{
     ConnectionShare, Load, PeerQuery, TimelineQuery, UsageQuery,
 };
+use crate::domain::reports::callers::NodeCallers;
 use crate::domain::rollout::gates::instances::InstanceCounts;
 use crate::domain::rollout::gates::sample::NodeSample;
 use crate::domain::rollout::status::LiveGates;

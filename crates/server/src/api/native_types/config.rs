@@ -5,9 +5,6 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
-use crate::domain::applications::clients::ItemSuggestion;
-use crate::domain::applications::known_clients::{KnownClients, ListenerFacts};
-use crate::domain::applications::reach::notes::HoldingGap;
 use crate::domain::applications::usage::observation::Observation;
 use crate::domain::config::key_history::{OldestChange, SkippedChanges, TouchedKeys};
 use crate::domain::config::listeners::DeliveryReport;
@@ -16,6 +13,9 @@ use crate::domain::config::masking::versions::VersionView;
 use crate::domain::config::omissions::Omission;
 use crate::domain::operation::config_kind::ConfigKind;
 pub use crate::domain::operation::config_name::ConfigName;
+use crate::domain::reports::clients::ItemSuggestion;
+use crate::domain::reports::known_clients::{KnownClients, ListenerFacts};
+use crate::domain::reports::reach::notes::HoldingGap;
 use crate::domain::rollout::redelivery::RedeliveryOffer;
 
 /// The fields that identify a config in a request.

@@ -5,16 +5,15 @@
 //! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 //!
-//! [`holdings`] adds the [`past_reads`] of the usage records to what the processes hold. The
-//! queries of users wait for a slot in [`survey`].
+//! A report can include the [`past_reads`] of the usage records. The queries of users wait for a
+//! slot in [`survey`].
 
 pub(crate) mod activity;
 pub(crate) mod address_index;
 pub(crate) mod facts;
-pub(crate) mod holdings;
 pub(crate) mod join;
 pub(crate) mod local;
-mod past_reads;
+pub(crate) mod past_reads;
 pub(crate) mod process;
 pub(crate) mod report;
 mod report_builder;

@@ -9,18 +9,18 @@ const SEPARATORS: [char; 3] = ['-', '_', '.'];
 const LONG_WORD: usize = 5;
 
 /// Returns a name without its extension, if that is the name of a format.
-pub(super) fn stem(name: &str) -> &str {
+pub(crate) fn stem(name: &str) -> &str {
     let is_format = |text: &str| EXTENSIONS.iter().any(|it| it.eq_ignore_ascii_case(text));
     name.rsplit_once('.').filter(|(_, extension)| is_format(extension)).map_or(name, |it| it.0)
 }
 
 /// Returns the stem in lowercase and without separators.
-pub(super) fn normalized(name: &str) -> String {
+pub(crate) fn normalized(name: &str) -> String {
     stem(name).to_lowercase().replace(SEPARATORS, "")
 }
 
 /// Returns how two different names differ, or `None` if they are unrelated.
-pub(super) fn difference(requested: &str, existing: &str) -> Option<NameDifference> {
+pub(crate) fn difference(requested: &str, existing: &str) -> Option<NameDifference> {
     if stem(requested) == stem(existing) {
         Some(NameDifference::Extension)
     } else if normalized(requested) == normalized(existing) {

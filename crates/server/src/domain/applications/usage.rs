@@ -5,10 +5,9 @@
 //! - [`observation`]: the period that the records cover.
 //! - [`maintenance`]: the periodic update, and the file that survives a restart.
 //! - [`attribution`]: the services that a reader belongs to.
-//! - [`readers`], [`callers`]: the queries about configs and services.
+//! - [`readers`]: the queries about configs.
 
 pub mod attribution;
-pub(crate) mod callers;
 pub(crate) mod maintenance;
 pub mod observation;
 pub(crate) mod readers;
@@ -31,7 +30,7 @@ use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
 
 /// Timeout for the nodes to report their records.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of addresses whose latest HTTP reads are indexed, and of configs for each.
 const MAX_HTTP_READERS: usize = 10_000;
 const MAX_HTTP_READS: usize = 16;
@@ -108,7 +107,7 @@ impl Usage {
     }
 
     /// Returns the period for which this node knows the last use of every config and service.
-    fn observation(&self, node: &Node) -> Observation {
+    pub(crate) fn observation(&self, node: &Node) -> Observation {
         let (now_ms, mut observation) = (clock::unix_ms(), self.observation.lock());
         let removed = node.store().with_state(|state| state.header().cluster.retired.len());
         // The records of a removed member are lost.

@@ -32,7 +32,7 @@ pub(crate) struct ActiveGray {
 
 /// Returns whether a gray release appears in lists. The release of a rollout does not, because it
 /// is managed through the rollout.
-pub(super) fn is_listed(release: &GrayRelease) -> bool {
+pub(crate) fn is_listed(release: &GrayRelease) -> bool {
     release.is_active() && release.rule.rollout_id().is_none()
 }
 

@@ -7,9 +7,7 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, survey_faile
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::ClosestMatch;
 use crate::auth::{Allowed, Read, Resource};
-use crate::domain::applications::clients::{
-    self, ClientFilter, ClientPage, ItemName, ItemSuggestion,
-};
+use crate::domain::reports::clients::{self, ClientFilter, ClientPage, ItemName, ItemSuggestion};
 
 /// Default and maximum number of clients per response, without and with their items.
 const ROW_LIMITS: (usize, usize) = (100, 10_000);

@@ -35,7 +35,7 @@ const LOGIN_WINDOW_MS: u64 = 15 * 60_000;
 /// Interval at which the HTTP requests of one client are recorded.
 pub(crate) const REQUEST_INTERVAL_MS: u64 = 5000;
 /// Time without a long poll after which the next one is that of a new process.
-pub(super) const POLL_GAP_MS: u64 = 60_000;
+pub(crate) const POLL_GAP_MS: u64 = 60_000;
 const REQUEST_SLOTS: u64 = 16_384;
 
 type ActivityTable<K, V> = Mutex<RecentMap<K, V, MAX_ENTRIES>>;

@@ -42,23 +42,23 @@ impl PastRead {
 
 /// A recorded read of a process.
 #[derive(Clone, Copy)]
-pub(super) struct AssignedRead<'a> {
-    pub(super) read: &'a PastRead,
+pub(crate) struct AssignedRead<'a> {
+    pub(crate) read: &'a PastRead,
     /// Whether a replica at the same address may have made it, and this process an earlier one.
-    pub(super) is_shared: bool,
+    pub(crate) is_shared: bool,
 }
 
 /// The recorded reads of the running processes.
 #[derive(Default)]
-pub(super) struct AssignedReads<'a> {
+pub(crate) struct AssignedReads<'a> {
     /// The reads by the index of their process.
-    pub(super) by_process: HashMap<usize, Vec<AssignedRead<'a>>>,
+    pub(crate) by_process: HashMap<usize, Vec<AssignedRead<'a>>>,
     /// The configs that one of several clients at an address may hold without listening.
-    pub(super) ambiguous: BTreeSet<ItemName>,
+    pub(crate) ambiguous: BTreeSet<ItemName>,
 }
 
 /// Finds the running process that made each read. The reads of other clients are left out.
-pub(super) fn assign<'a>(running: &[&ClientProcess], all: &'a [PastReads]) -> AssignedReads<'a> {
+pub(crate) fn assign<'a>(running: &[&ClientProcess], all: &'a [PastReads]) -> AssignedReads<'a> {
     let mut by_address = HashMap::<_, Vec<_>>::new();
     let mut by_connection = HashMap::new();
     for (index, process) in running.iter().copied().enumerate() {

@@ -57,12 +57,12 @@ pub(super) struct PastReader {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct PastRead {
+pub(crate) struct PastRead {
     /// The stored form of the config's key.
-    pub(super) config: String,
+    pub(crate) config: String,
     /// `None` if the config did not exist.
-    pub(super) revision: Option<u64>,
-    pub(super) last_ms: u64,
+    pub(crate) revision: Option<u64>,
+    pub(crate) last_ms: u64,
 }
 
 impl NodeClients {

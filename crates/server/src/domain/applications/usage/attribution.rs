@@ -107,7 +107,7 @@ pub struct NamedReader {
 }
 
 impl NamedReader {
-    pub(super) fn new(read: &ClientRead, viewer: &Caller) -> Self {
+    pub(crate) fn new(read: &ClientRead, viewer: &Caller) -> Self {
         let visible = read.services.iter().filter(|service| viewer.can_list(*service));
         let (name, name_source) = read.client.name(visible.map(ServiceKey::name));
         let client = ClientIdentity { application: name.to_owned(), ..read.client.clone() };
@@ -117,7 +117,7 @@ impl NamedReader {
 
     /// Lists a client that used several nodes or connections once. Subscribers come first,
     /// and then the most recent readers.
-    pub(super) fn merge(mut all: Vec<Self>) -> Vec<Self> {
+    pub(crate) fn merge(mut all: Vec<Self>) -> Vec<Self> {
         all.sort_unstable();
         all.dedup_by(|other, kept| {
             let is_same = (&other.client, other.protocol) == (&kept.client, kept.protocol);

@@ -32,7 +32,7 @@ pub struct ObservationGap {
 
 impl Observation {
     /// Returns the period that all the nodes have observed.
-    pub(super) fn common<'a>(nodes: impl Iterator<Item = &'a Self>, silent_nodes: usize) -> Self {
+    pub(crate) fn common<'a>(nodes: impl Iterator<Item = &'a Self>, silent_nodes: usize) -> Self {
         let mut common = Self { silent_nodes, ..Self::default() };
         for node in nodes {
             node.gaps.iter().for_each(|gap| common.add_gap(*gap));

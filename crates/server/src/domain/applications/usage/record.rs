@@ -173,16 +173,16 @@ impl ClientRead {
 /// The use of one config or service. Times are Unix milliseconds, and 0 means never.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct UsageRecord {
+pub(crate) struct UsageRecord {
     /// The time of the last read, even if its client is not in `readers`.
     pub(super) read_ms: u64,
     pub(super) listened_ms: u64,
     /// Whether there has been a listener after `listened_ms`.
     pub(super) is_listened: bool,
     /// Whether a limit has kept a client out of `readers`, or removed one.
-    pub(super) is_cut: bool,
+    pub(crate) is_cut: bool,
     /// The readers, sorted by their [`ReadSource::fingerprint`].
-    pub(super) readers: Vec<(u64, Box<ClientRead>)>,
+    pub(crate) readers: Vec<(u64, Box<ClientRead>)>,
 }
 
 impl UsageRecord {

@@ -242,7 +242,7 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         self.shards.iter().map(|pair| pair.lock().existing.evicted_ms).fold(0, u64::max).min(now_ms)
     }
 
-    pub(super) fn get(&self, key: &K) -> UsageRecord {
+    pub(crate) fn get(&self, key: &K) -> UsageRecord {
         let pair = self.lock(key);
         let record = pair.existing.records.get(key).or_else(|| pair.missing.records.get(key));
         record.cloned().unwrap_or_default()

@@ -16,15 +16,15 @@ use crate::api::params;
 use crate::api::state::ScanError;
 use crate::auth::Action;
 use crate::codec::json_body::{self, Alternatives};
-use crate::domain::applications::clients::{self, ClientFilter};
 use crate::domain::applications::model::survey::HoldingGap;
-use crate::domain::applications::reach;
-use crate::domain::applications::reach::notes::ReachReport;
-use crate::domain::applications::reach::subject::{DraftContent, ReachSubject};
-use crate::domain::applications::received_keys::{self, ReceivedKeys};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::versions::VersionSelector;
 use crate::domain::operation::page_timer::PageTimer;
+use crate::domain::reports::clients::{self, ClientFilter};
+use crate::domain::reports::reach;
+use crate::domain::reports::reach::notes::ReachReport;
+use crate::domain::reports::reach::subject::{DraftContent, ReachSubject};
+use crate::domain::reports::received_keys::{self, ReceivedKeys};
 use crate::domain::rollout::query::find_visible;
 
 /// Reports the applications that a change does not reach.

@@ -16,9 +16,9 @@ use crate::api::native_types::usage::{
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::domain::applications::usage::callers::{self, ServiceUse};
 use crate::domain::applications::usage::readers;
 use crate::domain::discovery::search::{self, ServiceStatus};
+use crate::domain::reports::callers::{self, ServiceUse};
 use crate::domain::service_records;
 
 /// Number of readers of each config in the response to a batch.

@@ -8,9 +8,9 @@ use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::request::client_address;
 use crate::auth::AuthState;
 use crate::domain::cluster::health::{self, AlarmDetail, ClusterHealth, MemberLag};
-use crate::domain::cluster::problems::report::ProblemReport;
-use crate::domain::cluster::problems::{self, ProblemQuery};
 use crate::domain::cluster::traffic_history::{self, TrafficPoint};
+use crate::domain::reports::problems::report::ProblemReport;
+use crate::domain::reports::problems::{self, ProblemQuery};
 
 /// Returns whether the caller's permissions in cluster areas apply: see [`ProblemQuery::is_trusted`].
 fn is_trusted(request: &NativeRequest) -> bool {

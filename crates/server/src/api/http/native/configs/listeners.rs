@@ -11,12 +11,12 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request,
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
 use crate::domain::ListSlice;
-use crate::domain::applications::known_clients::{
-    self, DescribedListeners, KnownClientsQuery, ListenerFacts,
-};
 use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::listener_clients::{
     self, AddressListeners, ConfigListener, ListeningClient,
+};
+use crate::domain::reports::known_clients::{
+    self, DescribedListeners, KnownClientsQuery, ListenerFacts,
 };
 
 /// Default and maximum number of clients per response.

@@ -9,9 +9,9 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request,
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::replacement::ReplacementRequest;
 use crate::domain::config::masking::RevealAuditor;
-use crate::domain::config::replacement::ValueReplacement;
-use crate::domain::config::replacement::cursor::PlanCursor;
-use crate::domain::config::replacement::plan::ReplacementPlan;
+use crate::domain::reports::replacement::ValueReplacement;
+use crate::domain::reports::replacement::cursor::PlanCursor;
+use crate::domain::reports::replacement::plan::ReplacementPlan;
 
 const MAX_VALUE_BYTES: usize = 64 << 10;
 const MAX_INSIDE_KEYS: usize = 100;

@@ -9,12 +9,12 @@ use quorate::api::native_types::config::ClosestMatch;
 use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
 use quorate::domain::applications::client_identity::NameSource;
-use quorate::domain::applications::clients::{
+use quorate::domain::applications::config_client::EndKind;
+use quorate::domain::reports::clients::{
     ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus, ProcessEnd,
 };
-use quorate::domain::applications::config_client::EndKind;
-use quorate::domain::applications::reach::notes::HoldingGap;
-use quorate::domain::applications::received_keys::HoldingState;
+use quorate::domain::reports::reach::notes::HoldingGap;
+use quorate::domain::reports::received_keys::HoldingState;
 use serde::Serialize;
 
 use self::services::RegisteredServices;

@@ -3,11 +3,11 @@
 use anyhow::{Result, bail};
 use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
-use quorate::domain::applications::reach::notes::HoldingGap;
-use quorate::domain::applications::received_keys::{
+use quorate::domain::config::masking::view::HiddenReason;
+use quorate::domain::reports::reach::notes::HoldingGap;
+use quorate::domain::reports::received_keys::{
     HoldingState, ReceivedConfig, ReceivedContent, ReceivedKey, ReceivedKeys, ReceiverGroup,
 };
-use quorate::domain::config::masking::view::HiddenReason;
 
 use super::known_clients::state_name;
 use super::reach::{config_name, describe_gaps};

@@ -4,9 +4,9 @@ use anyhow::Result;
 use quorate::api::native_types::config::ConfigListenerPage;
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::date::iso8601_seconds;
-use quorate::domain::applications::known_clients::{KnownClients, ListenerFacts};
-use quorate::domain::applications::reach::notes::HoldingGap;
-use quorate::domain::applications::received_keys::HoldingState;
+use quorate::domain::reports::known_clients::{KnownClients, ListenerFacts};
+use quorate::domain::reports::reach::notes::HoldingGap;
+use quorate::domain::reports::received_keys::HoldingState;
 
 use super::reach::describe_gaps;
 use crate::cli::context::{CommandContext, seen_namespaces};

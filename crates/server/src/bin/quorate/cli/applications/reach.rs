@@ -11,7 +11,7 @@ use quorate::api::native_types::reach::{
     MAX_REACH_CONFIGS, MAX_REACH_REVISIONS, ReachDraft, ReachRequest,
 };
 use quorate::codec::date::iso8601_seconds;
-use quorate::domain::applications::reach::notes::{
+use quorate::domain::reports::reach::notes::{
     HoldingGap, OtherDefinition, ReachReport, UnheardConfig,
 };
 use tokio::time::timeout;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::replacement::ReplacementRequest;
-use quorate::domain::config::replacement::plan::{ReplacedConfig, ReplacementPlan};
+use quorate::domain::reports::replacement::plan::{ReplacedConfig, ReplacementPlan};
 use serde_json::json;
 
 use self::args::ReplaceArgs;

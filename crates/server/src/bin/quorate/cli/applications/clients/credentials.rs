@@ -1,7 +1,7 @@
 //! Describes a client's old passwords and expiring API tokens.
 
 use quorate::codec::date::iso8601_seconds;
-use quorate::domain::applications::clients::ClientRow;
+use quorate::domain::reports::clients::ClientRow;
 
 /// Iterates over one phrase per credential, the earliest expiry first.
 pub(super) fn describe(client: &ClientRow) -> impl Iterator<Item = String> {

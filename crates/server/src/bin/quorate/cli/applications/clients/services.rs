@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate::api::native_types::service::{InstanceList, InstanceRow, ServiceName, ServiceRow};
-use quorate::domain::applications::clients::{ClientRow, ItemRelation};
+use quorate::domain::reports::clients::{ClientRow, ItemRelation};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::context::CommandContext;

@@ -7,7 +7,7 @@ use quorate::api::native_types::replacement::ReplacementRequest;
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
 use quorate::domain::config::masking::view::PLACEHOLDER;
-use quorate::domain::config::replacement::plan::{ReplacedConfig, ReplacementPlan};
+use quorate::domain::reports::replacement::plan::{ReplacedConfig, ReplacementPlan};
 use serde::Serialize;
 
 use crate::cli::config::omissions;

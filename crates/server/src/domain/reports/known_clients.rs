@@ -8,15 +8,17 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::client_identity::{ClientIdentity, NameSource};
-use super::item::{ItemName, ItemRelation};
-use super::model::holdings::{
+use super::holdings::{
     Holder, HoldingDetails, HoldingMode, HoldingState, RunningClients, VersionId,
 };
-use super::model::process::ClientProcess;
-use super::model::survey::{ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure};
-use super::sdk;
 use crate::auth::{Allowed, Caller, Read};
+use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
+use crate::domain::applications::item::{ItemName, ItemRelation};
+use crate::domain::applications::model::process::ClientProcess;
+use crate::domain::applications::model::survey::{
+    ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
+};
+use crate::domain::applications::sdk;
 use crate::domain::config::listener_clients::ConfigListener;
 
 /// Timeout for each round of reports. The list of listeners has already waited for a hanging node.

@@ -33,16 +33,18 @@ use self::row::ApplicationRow;
 pub use self::row::{ClientItem, ClientRow, ProcessEnd};
 use self::suggest::Suggester;
 pub(crate) use self::suggest::closest_match;
-pub use super::finding::ClientFinding;
-use super::item::ClientItemKind;
-pub(crate) use super::item::{ItemName, ItemSuggestion};
-pub use super::item::{ItemRelation, ItemStatus};
-use super::model;
-use super::model::holdings::{self, Holder, HolderSurvey, RunningClients};
-use super::model::report::NodeClients;
-use super::model::survey::{ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure};
+use super::holdings::{self, Holder, HolderSurvey, RunningClients};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
+pub use crate::domain::applications::finding::ClientFinding;
+use crate::domain::applications::item::ClientItemKind;
+pub(crate) use crate::domain::applications::item::{ItemName, ItemSuggestion};
+pub use crate::domain::applications::item::{ItemRelation, ItemStatus};
+use crate::domain::applications::model;
+use crate::domain::applications::model::report::NodeClients;
+use crate::domain::applications::model::survey::{
+    ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
+};
 use crate::domain::operation::peer_query::ClientScope;
 
 const MAX_CAUSES: usize = 100;

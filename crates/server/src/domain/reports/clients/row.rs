@@ -10,8 +10,8 @@ use crate::domain::applications::client_identity::NameSource;
 use crate::domain::applications::config_client::{ClientEnd, EndKind};
 use crate::domain::applications::finding::ClientFinding;
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
-use crate::domain::applications::model::holdings::HoldingState;
 use crate::domain::applications::model::process::ClientProcess;
+use crate::domain::reports::holdings::HoldingState;
 
 /// A client. Its counts include only the items that the viewer may read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

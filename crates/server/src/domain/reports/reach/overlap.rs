@@ -7,11 +7,11 @@ use quorate_core::store::State;
 
 use super::notes::OtherDefinition;
 use super::subject::{ChangeSummary, MAX_DEFINITION_BYTES, definition_bytes};
-use crate::domain::applications::held_version;
-use crate::domain::applications::model::holdings::{HolderGroup, HoldingMode, VersionId};
 use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::KeyDefinition;
 use crate::domain::operation::page_timer::PageTimer;
+use crate::domain::reports::held_version;
+use crate::domain::reports::holdings::{HolderGroup, HoldingMode, VersionId};
 
 /// Parses each held version once, however many applications hold it.
 pub(super) struct KeyOverlaps<'a> {

@@ -18,11 +18,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::report::{GapReason, ProblemCheck, ProblemReport};
-use super::health::{self, AlarmDetail, Quorum};
 use crate::auth::{Action, Area, Caller};
-use crate::domain::applications::clients;
+use crate::domain::cluster::health::{self, AlarmDetail, Quorum};
 use crate::domain::discovery::state::Naming;
 use crate::domain::integrations::Integrations;
+use crate::domain::reports::clients;
 use crate::platform::clock;
 
 /// Time after which a check is reported as incomplete. The checks run concurrently.

@@ -5,7 +5,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ROLLOUT;
 use quorate_core::store::State;
 
-use super::model::holdings::VersionId;
+use super::holdings::VersionId;
 use crate::domain::config::masking::{ContentVersion, versions};
 use crate::domain::rollout::query;
 

@@ -5,7 +5,7 @@ use super::report::{
 };
 use crate::codec::date::iso8601_seconds;
 use crate::codec::shell;
-use crate::domain::applications::clients::{
+use crate::domain::reports::clients::{
     ClientCause, ClientExample, ClientFindings, CredentialClients,
 };
 

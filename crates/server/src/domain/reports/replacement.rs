@@ -13,14 +13,14 @@ use quorate_core::store::State;
 
 use self::cursor::PlanCursor;
 use self::plan::ReplacementPlan;
-use super::gray_list::is_listed;
-use super::masking::versions::{self, VersionSelector};
-use super::masking::write_check::is_client_encrypted;
-use super::masking::{ContentVersion, RevealAuditor};
 use crate::auth::{Action, Caller, Denied, Read, ResourceKind, ResourcePath};
 use crate::document::format::DocumentFormat;
 use crate::document::key_name::KeyName;
 use crate::document::replace::is_word_character;
+use crate::domain::config::gray_list::is_listed;
+use crate::domain::config::masking::versions::{self, VersionSelector};
+use crate::domain::config::masking::write_check::is_client_encrypted;
+use crate::domain::config::masking::{ContentVersion, RevealAuditor};
 use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::grouping::ClientGroup;
 use super::row::ClientItem;
 use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::model::holdings::{Holder, HoldingDetails, HoldingMode};
+use crate::domain::reports::holdings::{Holder, HoldingDetails, HoldingMode};
 
 /// Gives each config the version of the client's process that is furthest behind, and adds the
 /// configs that only the usage records know.

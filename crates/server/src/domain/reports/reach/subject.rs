@@ -9,13 +9,13 @@ use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
 
 use crate::auth::{Action, Caller};
-use crate::domain::applications::model::holdings::HolderGroup;
 use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions};
 use crate::domain::config::masking::versions::{self, VersionSelector};
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets, is_rules_key};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::reports::holdings::HolderGroup;
 use crate::domain::rollout::query;
 use crate::domain::rollout::storage::StoredRollout;
 

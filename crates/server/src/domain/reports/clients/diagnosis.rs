@@ -13,9 +13,9 @@ use crate::domain::applications::frameworks::{is_dubbo, is_library_config, sprin
 use crate::domain::applications::item::{
     ClientItemKind, ItemName, ItemRelation, ItemStatus, ItemSuggestion, NameDifference,
 };
-use crate::domain::applications::model::holdings::HoldingState;
 use crate::domain::applications::model::report::{ItemUse, ReportedItem};
 use crate::domain::applications::spelling::stem;
+use crate::domain::reports::holdings::HoldingState;
 
 /// The state of a client, which decides the problems that it can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -7,10 +7,10 @@ use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
 use super::held_version;
-pub use super::model::holdings::HoldingState;
-use super::model::holdings::{HolderGroup, HolderSurvey, Holding, HoldingMode, VersionId};
-use super::model::survey::HoldingGap;
+pub use super::holdings::HoldingState;
+use super::holdings::{HolderGroup, HolderSurvey, Holding, HoldingMode, VersionId};
 use crate::codec::excerpt::limit_message;
+use crate::domain::applications::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
 use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use quorate_core::naming::ChangeCause;
 use serde::Serialize;
 
-use crate::domain::applications::clients::{ClientCause, CredentialClients};
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::integrations::webhook_api::DeliveryCause;
 use crate::domain::operation::turns::in_turns;
+use crate::domain::reports::clients::{ClientCause, CredentialClients};
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::record::RolloutCause;
 

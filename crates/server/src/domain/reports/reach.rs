@@ -23,11 +23,11 @@ use tokio::time::Instant;
 use self::notes::{ApplicationReach, ReachReport, UnheardConfig};
 use self::overlap::KeyOverlaps;
 use self::subject::{ChangeSummary, ReachSubject};
-use super::model::holdings::{
-    self, HolderGroup, HolderSurvey, HoldingMode, RunningClients, VersionId,
-};
-use super::model::survey::{ClientSurvey, HoldingGap, ReadHistory, SurveyFailure};
+use super::holdings::{self, HolderGroup, HolderSurvey, HoldingMode, RunningClients, VersionId};
 use crate::auth::{Action, Caller};
+use crate::domain::applications::model::survey::{
+    ClientSurvey, HoldingGap, ReadHistory, SurveyFailure,
+};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 

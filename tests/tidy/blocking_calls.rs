@@ -15,7 +15,7 @@ const FILE_USERS: &[(&str, &str)] = &[
     ("daemon/auth_bootstrap", "the blocking pool, one call at a time"),
     ("daemon/nacos_container", "the main thread, before the node serves"),
     ("daemon/prepare_data_dir", "the main thread, before the node serves"),
-    ("domain/applications/usage/maintenance", "the blocking pool, one call at a time"),
+    ("domain/clients/usage/maintenance", "the blocking pool, one call at a time"),
     ("domain/discovery/timeline/file", "the blocking pool, one call at a time"),
     ("platform/backup_storage", "`FileThreads` and the blocking pool"),
     ("platform/key_file", "the blocking pool, one call at a time"),

@@ -12,7 +12,7 @@
 
 pub mod access;
 pub mod ai;
-pub mod applications;
+pub mod clients;
 pub mod cluster;
 pub mod config;
 pub mod discovery;

@@ -16,12 +16,10 @@ use crate::api::http::native::cluster::{LEADER_STATUS, describe};
 use crate::api::state::App;
 use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::audit::{self, AUDIT_RECORDS, CHECK_AUDIT};
-use crate::domain::applications::model::sources::ClientSources;
-use crate::domain::applications::model::{CLIENTS, local};
-use crate::domain::applications::usage::attribution;
-use crate::domain::applications::usage::readers::{
-    LAST_USES, READERS, local_last_uses, local_readers,
-};
+use crate::domain::clients::model::sources::ClientSources;
+use crate::domain::clients::model::{CLIENTS, local};
+use crate::domain::clients::usage::attribution;
+use crate::domain::clients::usage::readers::{LAST_USES, READERS, local_last_uses, local_readers};
 use crate::domain::cluster::grpc_connections::{
     CLIENT_METRICS, CONNECTION_SHARE, CONNECTIONS, LOAD, RELOAD_TO, RESET,
 };

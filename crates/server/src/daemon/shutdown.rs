@@ -7,7 +7,7 @@ use quorate_raft::node::supervisor::Supervisor;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::state::App;
-use crate::domain::applications::usage::maintenance::UsageFile;
+use crate::domain::clients::usage::maintenance::UsageFile;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::daemon::startup";

@@ -30,7 +30,7 @@ use crate::audit::{AuditEvent, AuditLog};
 use crate::auth;
 use crate::auth::credentials::tokens::random_string;
 use crate::codec::text_encoding::log_stray_whitespace;
-use crate::domain::applications::usage::maintenance::UsageFile;
+use crate::domain::clients::usage::maintenance::UsageFile;
 use crate::domain::cluster::backup;
 use crate::domain::discovery::state as naming_state;
 use crate::domain::policy::strategy::timing::RolloutTiming;
@@ -140,7 +140,9 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         naming: naming_settings(&settings, &ports),
         outbound_networks: settings.outbound_networks.clone(),
     });
-    let usage = UsageFile::open(&settings.data_dir, &node, &app.naming, &app.usage);
+    let naming = Arc::clone(&app.naming);
+    let subscribers = move || naming.subscriptions.connections();
+    let usage = UsageFile::open(&settings.data_dir, &node, &app.usage, subscribers);
     let per_ip = settings.limits.max_grpc_connections_per_ip.unwrap_or(connections);
     let server = grpc::Server::new(app.clone(), per_ip);
     let query_handler = ServerQueryHandler { node: node.clone(), server: server.clone() };

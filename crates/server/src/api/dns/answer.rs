@@ -16,7 +16,7 @@ use super::hosts;
 use super::names::{NameResolver, Resolution, StaleIndex, address_name, is_served};
 use crate::api::state::App;
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::applications::usage::{ReadProtocol, ReadSource};
+use crate::domain::clients::usage::{ReadProtocol, ReadSource};
 use crate::domain::discovery::services;
 
 /// TTL of positive and negative responses, in seconds.

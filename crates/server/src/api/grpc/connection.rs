@@ -35,8 +35,8 @@ use super::outbox::Outbox;
 use super::payload::{GrpcError, truncate};
 use crate::api::state::App;
 use crate::auth::{LastCaller, RequestOrigin};
-use crate::domain::applications::model::facts::ChannelHistory;
-use crate::domain::applications::usage::ReadVersion;
+use crate::domain::clients::model::facts::ChannelHistory;
+use crate::domain::clients::usage::ReadVersion;
 use crate::domain::config::long_poll::listener_bytes;
 use crate::platform::clock;
 

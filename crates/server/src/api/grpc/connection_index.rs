@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::Server;
 use super::connection::Connection;
-use crate::domain::applications::model::address_index::AddressIndex;
-use crate::domain::applications::model::facts::{ChannelFacts, connection_id};
-use crate::domain::applications::model::sources::{ChannelSelector, ConnectionSource};
+use crate::domain::clients::model::address_index::AddressIndex;
+use crate::domain::clients::model::facts::{ChannelFacts, connection_id};
+use crate::domain::clients::model::sources::{ChannelSelector, ConnectionSource};
 
 /// The connections that are set up, by channel ID and by reported address.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use quorate_core::naming::ServiceKey;
 
 use super::handler_context::RequestContext;
-use crate::domain::applications::application::chosen_name;
-use crate::domain::applications::usage::{ReadProtocol, ReadSource};
+use crate::domain::clients::application::chosen_name;
+use crate::domain::clients::usage::{ReadProtocol, ReadSource};
 use crate::domain::discovery::services;
 
 /// Returns the sender of a request.

@@ -21,7 +21,7 @@ use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::json_size::escaped_bytes;
 use crate::codec::lenient_json::{JsonError, JsonFields};
-use crate::domain::applications::model::report::ChannelKind;
+use crate::domain::clients::model::report::ChannelKind;
 use crate::platform::blocking::{LARGE_BYTES, off_thread};
 use crate::platform::memory_budget::{BudgetPermit, COUNTED_BYTES};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::service::ServiceName;
-use crate::domain::applications::usage::observation::Observation;
+use crate::domain::clients::usage::observation::Observation;
 use crate::domain::config::key_history::{OldestChange, SkippedChanges, TouchedKeys};
 use crate::domain::config::listeners::DeliveryReport;
 use crate::domain::config::masking::rules::SecretPatterns;

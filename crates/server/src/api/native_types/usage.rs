@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::config::ConfigName;
 use super::service::ServiceName;
-use crate::domain::applications::usage::attribution::NamedReader;
-use crate::domain::applications::usage::observation::Observation;
-use crate::domain::applications::usage::readers::ConfigUse;
+use crate::domain::clients::usage::attribution::NamedReader;
+use crate::domain::clients::usage::observation::Observation;
+use crate::domain::clients::usage::readers::ConfigUse;
 use crate::domain::discovery::search::ServiceStatus;
 
 /// Maximum number of readers or callers in a response.

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::auth::records::{self, ApiToken};
-use crate::domain::applications::model::facts::{credential_id, registrant_id};
-use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::applications::model::{processes, reports};
+use crate::domain::clients::model::facts::{credential_id, registrant_id};
+use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
+use crate::domain::clients::model::{processes, reports};
 use crate::domain::operation::peer_query::ClientScope;
 use crate::platform::blocking;
 

@@ -9,8 +9,8 @@ use quorate_raft::node::Node;
 
 use super::read_tracker::ReadTracker;
 use crate::auth::{Allowed, Read};
-use crate::domain::applications::model::facts::ChannelHistory;
-use crate::domain::applications::usage::{ReadSource, ReadVersion, Usage};
+use crate::domain::clients::model::facts::ChannelHistory;
+use crate::domain::clients::usage::{ReadSource, ReadVersion, Usage};
 
 /// A client that reads a config, and the records of its reads.
 pub(crate) struct ConfigReader<'a> {

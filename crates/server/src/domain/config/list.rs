@@ -15,7 +15,7 @@ use quorate_core::time::{LogTime, Revision};
 use super::masking::ContentDigest;
 use super::search::{ConfigFilter, NamespaceScope, matches_name};
 use crate::auth::Caller;
-use crate::domain::applications::usage::readers::UnusedFilter;
+use crate::domain::clients::usage::readers::UnusedFilter;
 use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;

@@ -12,7 +12,7 @@ use super::state::Naming;
 use super::timeline::event::{ServiceEvent, ServiceEventKind};
 use super::timeline::{QUERY_TIMEOUT, ServiceTimeline};
 use super::verdict::{ServiceFacts, Turnover};
-use crate::domain::applications::usage::{ClientRead, ReadProtocol, Usage};
+use crate::domain::clients::usage::{ClientRead, ReadProtocol, Usage};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
 use crate::domain::service_records::Service;
 use crate::platform::clock;

@@ -11,10 +11,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::state::Naming;
 use super::suspect_change::SuspectChange;
-use crate::domain::applications::application::Application;
-use crate::domain::applications::config_client::{ConfigClient, EndKind};
-use crate::domain::applications::model::{clients_of, configs_of_unregistered_ends};
-use crate::domain::applications::runs::{ContentStarts, rounds};
+use crate::domain::clients::application::Application;
+use crate::domain::clients::config_client::{ConfigClient, EndKind};
+use crate::domain::clients::model::{clients_of, configs_of_unregistered_ends};
+use crate::domain::clients::runs::{ContentStarts, rounds};
 use crate::domain::operation::turns::in_turns;
 use crate::platform::{blocking, clock};
 
@@ -198,8 +198,8 @@ pub(crate) async fn find(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::applications::client_identity::ClientIdentity;
-    use crate::domain::applications::config_client::{ClientEnd, HeldContent};
+    use crate::domain::clients::client_identity::ClientIdentity;
+    use crate::domain::clients::config_client::{ClientEnd, HeldContent};
 
     const MINUTE: u64 = 60_000;
 

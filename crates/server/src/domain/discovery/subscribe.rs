@@ -11,6 +11,7 @@ use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 
 use crate::auth::{Allowed, Read};
+use crate::domain::clients::usage::maintenance::SubscribedConnections;
 use crate::domain::operation::peer_query::{NodeScope, PeerMethod, PeerQuery, PeerResponses};
 
 /// Returns the memory of a subscription to a service that has no other subscriber.
@@ -117,6 +118,16 @@ impl Subscriptions {
     /// Returns the services that have subscribers.
     pub(crate) fn services(&self) -> Vec<ServiceKey> {
         self.index.lock().services.keys().cloned().collect()
+    }
+
+    /// Returns the connections that subscribe to each service.
+    pub(crate) fn connections(&self) -> SubscribedConnections {
+        let mut subscribed = SubscribedConnections::new();
+        for service in self.services() {
+            let clients = self.subscribers_of(&service).into_iter().map(|it| it.client);
+            subscribed.insert(service, clients.collect());
+        }
+        subscribed
     }
 
     /// Returns the number of subscriptions.

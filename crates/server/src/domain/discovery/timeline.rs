@@ -29,7 +29,7 @@ use self::history::{EventHistory, NodeEvents};
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
 use super::verdict::{LOSS_WINDOW_MS, Turnover};
-use crate::domain::applications::model::activity::HttpRegistrants;
+use crate::domain::clients::model::activity::HttpRegistrants;
 use crate::domain::service_records;
 use crate::platform::{blocking, clock};
 

@@ -10,12 +10,12 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::frameworks::DUBBO_PROBE;
-use crate::domain::applications::usage::attribution::NamedReader;
-use crate::domain::applications::usage::observation::Observation;
-use crate::domain::applications::usage::{ClientRead, ReadProtocol};
-use crate::domain::applications::usage::{QUERY_TIMEOUT, Usage};
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::frameworks::DUBBO_PROBE;
+use crate::domain::clients::usage::attribution::NamedReader;
+use crate::domain::clients::usage::observation::Observation;
+use crate::domain::clients::usage::{ClientRead, ReadProtocol};
+use crate::domain::clients::usage::{QUERY_TIMEOUT, Usage};
 use crate::domain::discovery::subscribe::{Subscriber, Subscriptions};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, UsageQuery};
 use crate::platform::clock;

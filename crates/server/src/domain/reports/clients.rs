@@ -36,13 +36,13 @@ pub(crate) use self::suggest::closest_match;
 use super::holdings::{self, Holder, HolderSurvey, RunningClients};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::ListSlice;
-pub use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::ClientItemKind;
-pub(crate) use crate::domain::applications::item::{ItemName, ItemSuggestion};
-pub use crate::domain::applications::item::{ItemRelation, ItemStatus};
-use crate::domain::applications::model;
-use crate::domain::applications::model::report::NodeClients;
-use crate::domain::applications::model::survey::{
+pub use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::ClientItemKind;
+pub(crate) use crate::domain::clients::item::{ItemName, ItemSuggestion};
+pub use crate::domain::clients::item::{ItemRelation, ItemStatus};
+use crate::domain::clients::model;
+use crate::domain::clients::model::report::NodeClients;
+use crate::domain::clients::model::survey::{
     ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
 };
 use crate::domain::operation::peer_query::ClientScope;

@@ -12,15 +12,15 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::Caller;
-use crate::domain::applications::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::model::activity::POLL_GAP_MS;
-use crate::domain::applications::model::past_reads::{self, AssignedRead};
-use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::applications::model::processes;
-use crate::domain::applications::model::report::{ChannelKind, ItemUse, NodeClients, PastReads};
-use crate::domain::applications::model::survey::HoldingGap;
-use crate::domain::applications::sdk;
-use crate::domain::applications::usage::ReadVersion;
+use crate::domain::clients::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
+use crate::domain::clients::model::activity::POLL_GAP_MS;
+use crate::domain::clients::model::past_reads::{self, AssignedRead};
+use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
+use crate::domain::clients::model::processes;
+use crate::domain::clients::model::report::{ChannelKind, ItemUse, NodeClients, PastReads};
+use crate::domain::clients::model::survey::HoldingGap;
+use crate::domain::clients::sdk;
+use crate::domain::clients::usage::ReadVersion;
 use crate::domain::config::masking::versions;
 use crate::platform::clock;
 

@@ -12,13 +12,13 @@ use super::holdings::{
     Holder, HoldingDetails, HoldingMode, HoldingState, RunningClients, VersionId,
 };
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
-use crate::domain::applications::item::{ItemName, ItemRelation};
-use crate::domain::applications::model::process::ClientProcess;
-use crate::domain::applications::model::survey::{
+use crate::domain::clients::client_identity::{ClientIdentity, NameSource};
+use crate::domain::clients::item::{ItemName, ItemRelation};
+use crate::domain::clients::model::process::ClientProcess;
+use crate::domain::clients::model::survey::{
     ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
 };
-use crate::domain::applications::sdk;
+use crate::domain::clients::sdk;
 use crate::domain::config::listener_clients::ConfigListener;
 
 /// Timeout for each round of reports. The list of listeners has already waited for a hanging node.

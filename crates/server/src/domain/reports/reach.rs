@@ -25,9 +25,7 @@ use self::overlap::KeyOverlaps;
 use self::subject::{ChangeSummary, ReachSubject};
 use super::holdings::{self, HolderGroup, HolderSurvey, HoldingMode, RunningClients, VersionId};
 use crate::auth::{Action, Caller};
-use crate::domain::applications::model::survey::{
-    ClientSurvey, HoldingGap, ReadHistory, SurveyFailure,
-};
+use crate::domain::clients::model::survey::{ClientSurvey, HoldingGap, ReadHistory, SurveyFailure};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 

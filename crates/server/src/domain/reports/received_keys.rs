@@ -10,7 +10,7 @@ use super::held_version;
 pub use super::holdings::HoldingState;
 use super::holdings::{HolderGroup, HolderSurvey, Holding, HoldingMode, VersionId};
 use crate::codec::excerpt::limit_message;
-use crate::domain::applications::model::survey::HoldingGap;
+use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
 use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};

@@ -15,7 +15,7 @@ use super::record::Rollout;
 use super::storage::{self, StoredRollout};
 use super::update::DecidedTransition;
 use crate::auth::Caller;
-use crate::domain::applications::model::clients_of;
+use crate::domain::clients::model::clients_of;
 use crate::domain::integrations::Integrations;
 use crate::domain::integrations::instance_probe::InstanceProbeError;
 use crate::domain::policy::strategy::gate_spec::GateSpec;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::auth::{Action, Caller};
 use crate::document::format::DocumentFormat;
 use crate::document::padding::with_final_newline;
-use crate::domain::applications::model::listeners_of;
+use crate::domain::clients::model::listeners_of;
 use crate::domain::config::masking::CIPHER_PREFIX;
 use crate::domain::config::stored_metadata;
 use crate::domain::events::ring;

@@ -7,7 +7,7 @@ use super::gates::canary;
 use super::gates::sample::{ClientSample, ConfigSample};
 use super::progress::CohortSelection;
 use super::record::{Rollout, RolloutWaiver};
-use crate::domain::applications::config_client::ConfigClient;
+use crate::domain::clients::config_client::ConfigClient;
 use crate::domain::policy::strategy::step::{StepSelector, cohort_rule};
 
 /// Maximum number of addresses that a step selects by name. A larger cohort is a range of buckets.

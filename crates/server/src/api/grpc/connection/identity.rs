@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use super::{CloseReason, Connection};
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::model::facts::{ChannelFacts, connection_id, credential_id};
-use crate::domain::applications::model::report::{ChannelKind, ClientChannel};
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::model::facts::{ChannelFacts, connection_id, credential_id};
+use crate::domain::clients::model::report::{ChannelKind, ClientChannel};
 
 impl Connection {
     /// Returns the address that the client sent, or else that of its socket.

@@ -35,8 +35,8 @@ use crate::auth::{
     RequestOrigin, RequiredAccess,
 };
 use crate::codec::form::FormParams;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::model::report::ChannelKind;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::model::report::ChannelKind;
 use crate::platform::memory_budget::BudgetPermit;
 
 /// A request body that is still streaming, or that was buffered to find the credentials in it.

@@ -29,7 +29,7 @@ use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, U
 use crate::api::state::App;
 use crate::auth::Action;
 use crate::codec::time::duration_ms;
-use crate::domain::applications::usage::readers::UnusedFilter;
+use crate::domain::clients::usage::readers::UnusedFilter;
 use crate::domain::config::list::{
     self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
 };

@@ -13,7 +13,7 @@ use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::codec::hex_and_address;
-use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::clients::client_identity::ClientIdentity;
 use crate::platform::fd_limit::is_localhost;
 
 pub(crate) static CONSOLE: HeaderName = HeaderName::from_static("quorate-console");

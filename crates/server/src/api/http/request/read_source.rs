@@ -5,7 +5,7 @@ use hyper::header::HeaderMap;
 use super::client_address;
 use super::sender::Client;
 use crate::api::http::console::request::CONSOLE;
-use crate::domain::applications::usage::{ReadProtocol, ReadSource};
+use crate::domain::clients::usage::{ReadProtocol, ReadSource};
 
 /// Returns the sender of a read, or `None` for the console and Quorate's own commands. `address` is
 /// the client address in the request's parameters.

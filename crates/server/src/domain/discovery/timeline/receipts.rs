@@ -15,10 +15,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::event::{ServiceEvent, ServiceEventKind};
-use crate::domain::applications::model::facts::registrant_id;
-use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::applications::model::report::HeldVersion;
-use crate::domain::applications::model::{ProcessSearch, reports, search};
+use crate::domain::clients::model::facts::registrant_id;
+use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
+use crate::domain::clients::model::report::HeldVersion;
+use crate::domain::clients::model::{ProcessSearch, reports, search};
 use crate::domain::operation::peer_query::ClientScope;
 use crate::domain::operation::turns::in_turns;
 

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::credentials::ExpiringCredential;
 use super::grouping::ClientGroup;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::ItemStatus;
-use crate::domain::applications::model::report::ChannelKind;
-use crate::domain::applications::sdk;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::ItemStatus;
+use crate::domain::clients::model::report::ChannelKind;
+use crate::domain::clients::sdk;
 
 const MAX_EXAMPLES: usize = 3;
 

@@ -8,9 +8,9 @@ use quorate_core::content::Md5;
 use quorate_raft::node::Node;
 
 use crate::document::format::DocumentFormat;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ItemName, ItemRelation};
-use crate::domain::applications::model::report::{ItemUse, NodeClients};
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::{ItemName, ItemRelation};
+use crate::domain::clients::model::report::{ItemUse, NodeClients};
 use crate::domain::config::history;
 use crate::domain::config::validation::{inspect, is_over_limit};
 use crate::platform::recent_map::RecentMap;

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::records::{self, ApiToken, User};
 use crate::auth::{Action, Area, Caller};
-use crate::domain::applications::model::facts::credential_id;
-use crate::domain::applications::model::process::ReportedChannel;
+use crate::domain::clients::model::facts::credential_id;
+use crate::domain::clients::model::process::ReportedChannel;
 use crate::platform::clock;
 
 /// Maximum time before its expiry at which a credential becomes a problem.

@@ -8,13 +8,13 @@ use quorate_core::key::PUBLIC_NAMESPACE;
 use super::changes::HarmfulChanges;
 use super::row::ClientItem;
 use super::suggest::Suggester;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::frameworks::{is_dubbo, is_library_config, spring_data_ids};
-use crate::domain::applications::item::{
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::frameworks::{is_dubbo, is_library_config, spring_data_ids};
+use crate::domain::clients::item::{
     ClientItemKind, ItemName, ItemRelation, ItemStatus, ItemSuggestion, NameDifference,
 };
-use crate::domain::applications::model::report::{ItemUse, ReportedItem};
-use crate::domain::applications::spelling::stem;
+use crate::domain::clients::model::report::{ItemUse, ReportedItem};
+use crate::domain::clients::spelling::stem;
 use crate::domain::reports::holdings::HoldingState;
 
 /// The state of a client, which decides the problems that it can have.

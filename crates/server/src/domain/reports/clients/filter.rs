@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::grouping::ClientGroup;
 use crate::auth::Caller;
 use crate::codec::name_filter;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::applications::model::report::{HASH_CHARS, short_hash};
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
+use crate::domain::clients::model::report::{HASH_CHARS, short_hash};
 
 /// Criteria that must all hold. An empty string matches every client.
 #[derive(Debug, Clone, Default)]

@@ -10,13 +10,13 @@ use super::diagnosis::{ChannelUses, ClientPhase, check_items};
 use super::row::{ClientItem, ClientRow, ProcessEnd, ProcessRow};
 use super::suggest::Suggester;
 use crate::auth::{Action, Caller};
-use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
-use crate::domain::applications::config_client::EndKind;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ClientItemKind, ItemRelation, ItemStatus, NameDifference};
-use crate::domain::applications::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::applications::model::report::{ChannelKind, RECENT_REQUEST_MS};
-use crate::domain::applications::sdk;
+use crate::domain::clients::client_identity::{ClientIdentity, NameSource};
+use crate::domain::clients::config_client::EndKind;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::{ClientItemKind, ItemRelation, ItemStatus, NameDifference};
+use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
+use crate::domain::clients::model::report::{ChannelKind, RECENT_REQUEST_MS};
+use crate::domain::clients::sdk;
 use crate::platform::clock;
 
 /// Maximum number of processes in a row.

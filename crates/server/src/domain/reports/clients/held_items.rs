@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::grouping::ClientGroup;
 use super::row::ClientItem;
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus};
 use crate::domain::reports::holdings::{Holder, HoldingDetails, HoldingMode};
 
 /// Gives each config the version of the client's process that is furthest behind, and adds the

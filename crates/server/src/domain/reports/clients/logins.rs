@@ -2,13 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::model::activity::REQUEST_INTERVAL_MS;
-use crate::domain::applications::model::report::{
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::model::activity::REQUEST_INTERVAL_MS;
+use crate::domain::clients::model::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, NodeClients, RECENT_REQUEST_MS,
 };
-use crate::domain::applications::sdk;
+use crate::domain::clients::sdk;
 use crate::platform::clock;
 
 /// Time that an SDK has to connect after its login.

@@ -6,11 +6,11 @@ use quorate_core::naming::ChangeCause;
 use serde::{Deserialize, Serialize};
 
 use super::credentials::ExpiringCredential;
-use crate::domain::applications::client_identity::NameSource;
-use crate::domain::applications::config_client::{ClientEnd, EndKind};
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
-use crate::domain::applications::model::process::ClientProcess;
+use crate::domain::clients::client_identity::NameSource;
+use crate::domain::clients::config_client::{ClientEnd, EndKind};
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus, ItemSuggestion};
+use crate::domain::clients::model::process::ClientProcess;
 use crate::domain::reports::holdings::HoldingState;
 
 /// A client. Its counts include only the items that the viewer may read.

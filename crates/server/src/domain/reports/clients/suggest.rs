@@ -6,9 +6,9 @@ use quorate_core::key::{KeyBounds, PUBLIC_NAMESPACE};
 use quorate_raft::node::Node;
 
 use crate::auth::{Action, Caller};
-use crate::domain::applications::frameworks::dubbo_interface;
-use crate::domain::applications::item::{ClientItemKind, ItemName, ItemSuggestion, NameDifference};
-use crate::domain::applications::spelling::{self, normalized};
+use crate::domain::clients::frameworks::dubbo_interface;
+use crate::domain::clients::item::{ClientItemKind, ItemName, ItemSuggestion, NameDifference};
+use crate::domain::clients::spelling::{self, normalized};
 use crate::domain::discovery::services;
 
 /// Maximum number of existing items of each kind that one query considers.

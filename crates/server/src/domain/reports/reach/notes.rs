@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::domain::applications::model::survey::HoldingGap;
+pub use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::operation::config_name::ConfigName;
 #[cfg(test)]
 use crate::domain::operation::config_name::EventKeySchema;

@@ -7,7 +7,7 @@ use quorate_core::store::State;
 
 use super::notes::OtherDefinition;
 use super::subject::{ChangeSummary, MAX_DEFINITION_BYTES, definition_bytes};
-use crate::domain::applications::model::survey::HoldingGap;
+use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::KeyDefinition;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::reports::held_version;

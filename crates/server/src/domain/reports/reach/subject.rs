@@ -9,7 +9,7 @@ use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
 
 use crate::auth::{Action, Caller};
-use crate::domain::applications::model::survey::HoldingGap;
+use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions};
 use crate::domain::config::masking::versions::{self, VersionSelector};
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets, is_rules_key};

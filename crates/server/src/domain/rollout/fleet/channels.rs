@@ -4,10 +4,10 @@
 
 use super::items::{HeldConfig, Item};
 use super::record::{ChannelRecord, RecordKey, SimulatedRequest};
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::model::facts::connection_id;
-use crate::domain::applications::model::process::ReportedChannel;
-use crate::domain::applications::model::report::ChannelKind;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::model::facts::connection_id;
+use crate::domain::clients::model::process::ReportedChannel;
+use crate::domain::clients::model::report::ChannelKind;
 
 /// Time without a long poll after which `ClientActivity` takes the next one for a new process.
 const POLL_GAP_MS: u64 = 60_000;

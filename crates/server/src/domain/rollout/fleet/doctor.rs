@@ -7,7 +7,7 @@ use quorate_core::naming::{ChangeCause, Instance, InstanceId, Metadata};
 use super::items::NEW;
 use super::pods::{PodPhase, SimulatedFleet};
 use super::scenario::OBSERVED_SINCE;
-use crate::domain::applications::config_client::EndKind;
+use crate::domain::clients::config_client::EndKind;
 use crate::domain::discovery::failed_starts::{StartPeriod, failing_starts};
 use crate::domain::discovery::verdict::{ServiceFacts, Turnover};
 

@@ -9,7 +9,7 @@ use quorate_core::naming::registry::node_records::SetId;
 use super::nodes::SimulatedNodes;
 use super::record::SimulatedRequest;
 use super::sdk::{ProcessStage, SimulatedProcess, SimulatedSdk};
-use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::clients::client_identity::ClientIdentity;
 
 /// Config requests have the JDK's `User-Agent` and the application name.
 const CONFIG_AGENT: &str = "Java/17";

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use quorate_core::content::Md5;
 
-use crate::domain::applications::item::{ClientItemKind, ItemName};
-use crate::domain::applications::model::report::ReportedItem;
+use crate::domain::clients::item::{ClientItemKind, ItemName};
+use crate::domain::clients::model::report::ReportedItem;
 
 pub(super) const NAMESPACE: &str = "prod";
 

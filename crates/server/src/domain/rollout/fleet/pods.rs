@@ -8,7 +8,7 @@ use super::items::{NEW, OLD};
 use super::nodes::SimulatedNodes;
 use super::scenario::{BackgroundEvent, FleetChange, FleetRandom, FleetScenario, RestartPolicy};
 use super::sdk::{ProcessStage, SimulatedProcess, SimulatedSdk};
-use crate::domain::applications::config_client::EndKind;
+use crate::domain::clients::config_client::EndKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PodPhase {

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use super::items::{HeldConfig, Item};
-use crate::domain::applications::application::RegisteredInstance;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::item::{ItemRelation, ItemStatus};
-use crate::domain::applications::model::process::ReportedChannel;
-use crate::domain::applications::model::report::{
+use crate::domain::clients::application::RegisteredInstance;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::item::{ItemRelation, ItemStatus};
+use crate::domain::clients::model::process::ReportedChannel;
+use crate::domain::clients::model::report::{
     ChannelKind, ClientChannel, ItemUse, RECENT_REQUEST_MS,
 };
 

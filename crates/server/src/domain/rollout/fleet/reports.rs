@@ -7,7 +7,7 @@ use super::super::gates::sample::{ClientSample, ConfigSample, NodeSample};
 use super::items::{self, NAMESPACE, NEW, OLD};
 use super::pods::{PodPhase, SimulatedFleet, SimulatedPod};
 use super::scenario::FleetChange;
-use crate::domain::applications::config_client::ConfigClients;
+use crate::domain::clients::config_client::ConfigClients;
 
 impl SimulatedFleet {
     /// Returns the sample that the leader takes now. It comes from the nodes, not from the pods.

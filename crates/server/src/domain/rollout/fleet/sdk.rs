@@ -7,7 +7,7 @@ use quorate_core::content::Md5;
 use super::items::{self, HeldConfig, Item, OLD};
 use super::nodes::SimulatedNodes;
 use super::scenario::{FleetScenario, SdkUsage};
-use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::clients::client_identity::ClientIdentity;
 
 /// Time between two consecutive requests of a process.
 const REQUEST_MS: u64 = 10;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use super::super::gates::sample::ListenersAt;
 use super::channels::AddressChannels;
 use super::items::NEW;
-use crate::domain::applications::config_client::ConfigClient;
-use crate::domain::applications::item::{ClientItemKind, ItemName, ItemRelation};
-use crate::domain::applications::model::join::join;
+use crate::domain::clients::config_client::ConfigClient;
+use crate::domain::clients::item::{ClientItemKind, ItemName, ItemRelation};
+use crate::domain::clients::model::join::join;
 
 /// The users of one config at one address.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use quorate_core::naming::registry::node_records::SetId;
 use serde::{Deserialize, Serialize};
 
 use super::sample::ClientSample;
-use crate::domain::applications::application::Application;
+use crate::domain::clients::application::Application;
 
 /// Maximum number of addresses in each list of a baseline.
 const MAX_LISTED: usize = 1000;

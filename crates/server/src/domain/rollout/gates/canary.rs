@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_core::model::gray::bucket;
 
 use super::sample::ClientSample;
-use crate::domain::applications::config_client::ConfigClient;
+use crate::domain::clients::config_client::ConfigClient;
 
 /// The number of sample intervals for which a start or a stop is recent.
 pub(super) const RECENT: u64 = 24;

@@ -11,9 +11,9 @@ use super::roster::{ConfigRoster, GRACE, RosterInput, WatchedClient};
 use super::sample::{ClientSample, ConfigSample, MAX_ADDRESSES};
 use super::stops::{ApplicationClients, REPEATED};
 use super::{canary, delivery};
-use crate::domain::applications::application::Application;
-use crate::domain::applications::config_client::{ConfigClient, EndKind};
-use crate::domain::applications::runs::{ContentStarts, RoutineRuns};
+use crate::domain::clients::application::Application;
+use crate::domain::clients::config_client::{ConfigClient, EndKind};
+use crate::domain::clients::runs::{ContentStarts, RoutineRuns};
 use crate::domain::policy::strategy::step::StepSelector;
 
 /// Maximum number of lost addresses in a result.

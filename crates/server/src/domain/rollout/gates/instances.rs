@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::sample::{MAX_ADDRESS_BYTES, MAX_ADDRESSES};
-use crate::domain::applications::application::RegisteredInstance;
+use crate::domain::clients::application::RegisteredInstance;
 use crate::domain::service_records;
 
 /// The healthy instances by client address.

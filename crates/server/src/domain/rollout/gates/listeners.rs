@@ -8,7 +8,7 @@ use quorate_core::subscribe::AllWaiters;
 use quorate_raft::node::Node;
 
 use super::sample::{ListenersAt, MAX_ADDRESS_BYTES, MAX_ADDRESSES, NodeSample, SampleScope};
-use crate::domain::applications::application::chosen_name;
+use crate::domain::clients::application::chosen_name;
 
 /// Samples this node's listeners, except those that a beta, tag or label release serves. Blocking.
 pub(crate) fn local_listeners(node: &Node, scope: &SampleScope) -> NodeSample {

@@ -8,9 +8,9 @@ use quorate_core::model::gray::RolloutRule;
 
 use super::baseline::ApplicationBaseline;
 use super::sample::{ClientSample, ConfigSample};
-use crate::domain::applications::application::Application;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::config_client::{ClientEnd, ConfigClient, EndKind, HeldContent};
+use crate::domain::clients::application::Application;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::config_client::{ClientEnd, ConfigClient, EndKind, HeldContent};
 
 /// A client has stopped once it is missing from this many samples in a row.
 const STOPPED_AT: u64 = 3;

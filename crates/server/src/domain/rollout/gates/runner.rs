@@ -15,7 +15,7 @@ use super::probe::{self, ProbeOutcome, ProbePlan, ProbeTarget};
 use super::prometheus::{self, ValueBounds};
 use super::report::GateCode;
 use super::sample::{ClientSample, ConfigSample, NodeSample, SampleScope};
-use crate::domain::applications::model;
+use crate::domain::clients::model;
 use crate::domain::integrations::Integrations;
 use crate::domain::integrations::error::OutboundError;
 use crate::domain::integrations::instance_probe::InstanceProbeError;

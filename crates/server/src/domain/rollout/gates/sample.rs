@@ -10,8 +10,8 @@ use quorate_core::model::label_expression::LabelExpression;
 use quorate_core::naming::registry::node_records::SetId;
 use serde::{Deserialize, Serialize};
 
-use crate::domain::applications::application::Application;
-use crate::domain::applications::config_client::{ConfigClient, ConfigClients};
+use crate::domain::clients::application::Application;
+use crate::domain::clients::config_client::{ConfigClient, ConfigClients};
 
 /// The number of sample intervals after which a listener without an instance is no longer taken
 /// for a starting pod or a job.

@@ -11,8 +11,8 @@ use super::report::{GateCode, GateKind, GateResult};
 use super::roster::WatchedClient;
 use super::sample::{ClientSample, STARTING};
 use super::share::ClientShare;
-use crate::domain::applications::config_client::{ConfigClient, EndKind};
-use crate::domain::applications::runs::rounds;
+use crate::domain::clients::config_client::{ConfigClient, EndKind};
+use crate::domain::clients::runs::rounds;
 
 /// The number of sample intervals after receiving the change in which a crash points to it. Other
 /// stops have half as many, because they also happen on purpose.

@@ -16,7 +16,7 @@ use crate::api::http::response::{PLAIN_JSON, Response, malformed, respond};
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::decode;
-use crate::domain::applications::application::chosen_name;
+use crate::domain::clients::application::chosen_name;
 use crate::domain::discovery::service_info::{Host, ListFormat, MetadataJson};
 use crate::domain::discovery::udp_push::UdpClient;
 use crate::domain::discovery::{InstanceLocation, instances, services};

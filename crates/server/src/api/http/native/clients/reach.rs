@@ -16,7 +16,7 @@ use crate::api::params;
 use crate::api::state::ScanError;
 use crate::auth::Action;
 use crate::codec::json_body::{self, Alternatives};
-use crate::domain::applications::model::survey::HoldingGap;
+use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::versions::VersionSelector;
 use crate::domain::operation::page_timer::PageTimer;

@@ -16,7 +16,7 @@ use crate::api::native_types::usage::{
 use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::domain::applications::usage::readers;
+use crate::domain::clients::usage::readers;
 use crate::domain::discovery::search::{self, ServiceStatus};
 use crate::domain::reports::callers::{self, ServiceUse};
 use crate::domain::service_records;

@@ -11,7 +11,7 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request,
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
 use crate::domain::ListSlice;
-use crate::domain::applications::model::survey::HoldingGap;
+use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::listener_clients::{
     self, AddressListeners, ConfigListener, ListeningClient,
 };

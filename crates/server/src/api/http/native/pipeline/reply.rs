@@ -13,7 +13,7 @@ use crate::api::http::response::budget::json_within_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response};
 use crate::api::state::{App, ScanError};
-use crate::domain::applications::model::survey::SurveyFailure;
+use crate::domain::clients::model::survey::SurveyFailure;
 use crate::domain::operation::error::OperationError;
 
 /// The result of a handler, or of one of its steps.

@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use quorate::api::native_types::config::ClosestMatch;
 use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
-use quorate::domain::applications::client_identity::NameSource;
-use quorate::domain::applications::config_client::EndKind;
+use quorate::domain::clients::client_identity::NameSource;
+use quorate::domain::clients::config_client::EndKind;
 use quorate::domain::reports::clients::{
     ClientFinding, ClientItem, ClientPage, ClientRow, ItemRelation, ItemStatus, ProcessEnd,
 };

@@ -9,9 +9,9 @@ use quorate::api::native_types::usage::{
 };
 use quorate::codec::date::iso8601_seconds;
 use quorate::codec::form::encoded;
-use quorate::domain::applications::client_identity::NameSource;
-use quorate::domain::applications::usage::attribution::NamedReader;
-use quorate::domain::applications::usage::observation::Observation;
+use quorate::domain::clients::client_identity::NameSource;
+use quorate::domain::clients::usage::attribution::NamedReader;
+use quorate::domain::clients::usage::observation::Observation;
 
 use crate::cli::config::omissions;
 use crate::cli::context::paging::RowList;

@@ -18,7 +18,7 @@ use self::unconfirmed::UnconfirmedRead;
 use super::address_index::AddressIndex;
 use super::report::{ChannelKind, ClientChannel, HeldVersion};
 use crate::codec::fast_hash::FastHash;
-use crate::domain::applications::usage::ReadVersion;
+use crate::domain::clients::usage::ReadVersion;
 use crate::platform::clock;
 
 /// Time for which the facts of a closed channel are kept.

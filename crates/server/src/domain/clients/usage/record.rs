@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::MAX_CLIENT_CHARS;
 use crate::codec::fast_hash::FastHash;
-use crate::domain::applications::client_identity::ClientIdentity;
+use crate::domain::clients::client_identity::ClientIdentity;
 
 /// The protocol of a read.
 #[derive(

@@ -16,12 +16,12 @@ use super::report::{
 };
 use super::sources::ClientSources;
 use crate::auth::{Action, ClientDenial, Resource, ResourceKind};
-use crate::domain::applications::application::RegisteredInstance;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::sdk;
-use crate::domain::applications::usage::{ClientRead, ReadProtocol, ReadVersion};
+use crate::domain::clients::application::RegisteredInstance;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::clients::sdk;
+use crate::domain::clients::usage::{ClientRead, ReadProtocol, ReadVersion};
 use crate::domain::service_records;
 use crate::platform::clock;
 

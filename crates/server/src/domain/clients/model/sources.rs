@@ -8,7 +8,7 @@ use quorate_raft::node::Node;
 use super::activity::{ClientActivity, HttpRegistrants};
 use super::facts::{ChannelFacts, ChannelHistory};
 use crate::auth::Auth;
-use crate::domain::applications::usage::Usage;
+use crate::domain::clients::usage::Usage;
 
 /// Selects a channel by its reported and socket addresses, and its history.
 pub(crate) type ChannelSelector<'a> = &'a dyn Fn([&str; 2], &ChannelHistory) -> bool;

@@ -5,8 +5,8 @@ use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 
 use super::{ChannelHistory, ConfigFacts};
-use crate::domain::applications::model::report::HeldVersion;
-use crate::domain::applications::usage::ReadVersion;
+use crate::domain::clients::model::report::HeldVersion;
+use crate::domain::clients::usage::ReadVersion;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct UnconfirmedRead {

@@ -13,9 +13,9 @@ use quorate_core::ip;
 
 use super::process::{ClientProcess, ReportedChannel};
 use super::report::ChannelKind;
-use crate::domain::applications::frameworks::is_dubbo;
-use crate::domain::applications::item::{ClientItemKind, ItemName};
-use crate::domain::applications::sdk;
+use crate::domain::clients::frameworks::is_dubbo;
+use crate::domain::clients::item::{ClientItemKind, ItemName};
+use crate::domain::clients::sdk;
 
 /// Time within which the exit of a process closes all of its connections.
 const TOGETHER_MS: u64 = 500;

@@ -22,9 +22,9 @@ use super::report::{
 use crate::auth::Caller;
 use crate::auth::records::is_credential_valid;
 use crate::codec::fast_hash::FastHash;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::sdk;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::sdk;
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
 

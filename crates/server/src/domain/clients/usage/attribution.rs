@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use super::Usage;
 use super::record::{ClientRead, ReadProtocol};
 use crate::auth::Caller;
-use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
-use crate::domain::applications::item::ItemName;
-use crate::domain::applications::model::facts::connection_id;
-use crate::domain::applications::model::process::ClientProcess;
-use crate::domain::applications::model::processes_at;
-use crate::domain::applications::model::report::RECENT_REQUEST_MS;
+use crate::domain::clients::client_identity::{ClientIdentity, NameSource};
+use crate::domain::clients::item::ItemName;
+use crate::domain::clients::model::facts::connection_id;
+use crate::domain::clients::model::process::ClientProcess;
+use crate::domain::clients::model::processes_at;
+use crate::domain::clients::model::report::RECENT_REQUEST_MS;
 use crate::platform::{blocking, clock};
 
 /// Maximum number of services that are recorded for one client.

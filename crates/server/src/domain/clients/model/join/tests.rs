@@ -7,12 +7,12 @@ use proptest::test_runner::RngSeed;
 use quorate_core::naming::ServiceKey;
 
 use super::*;
-use crate::domain::applications::application::{Application, RegisteredInstance};
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::config_client::{ConfigClient, EndKind};
-use crate::domain::applications::item::ItemRelation::{self, Listens, Reads, Registers};
-use crate::domain::applications::item::ItemStatus;
-use crate::domain::applications::model::report::{ClientChannel, ItemUse, ReportedItem};
+use crate::domain::clients::application::{Application, RegisteredInstance};
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::config_client::{ConfigClient, EndKind};
+use crate::domain::clients::item::ItemRelation::{self, Listens, Reads, Registers};
+use crate::domain::clients::item::ItemStatus;
+use crate::domain::clients::model::report::{ClientChannel, ItemUse, ReportedItem};
 
 fn item(namespace: &str, name: &str) -> ItemName {
     let kind = if name.contains('.') { ClientItemKind::Config } else { ClientItemKind::Service };

@@ -7,10 +7,10 @@ use quorate_core::content::Md5;
 use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 
-use crate::domain::applications::application::RegisteredInstance;
-use crate::domain::applications::client_identity::ClientIdentity;
-use crate::domain::applications::finding::ClientFinding;
-use crate::domain::applications::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::clients::application::RegisteredInstance;
+use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus};
 
 /// Time for which a request keeps a client without a connection listed. It covers the longest
 /// restart delay of a crashing Kubernetes pod.

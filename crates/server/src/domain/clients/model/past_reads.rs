@@ -9,9 +9,9 @@ use quorate_core::key::GroupKey;
 use super::facts::connection_id;
 use super::process::{ClientProcess, ReportedChannel};
 use super::report::{PastRead, PastReader, PastReads};
-use crate::domain::applications::item::ItemName;
-use crate::domain::applications::sdk;
-use crate::domain::applications::usage::{ReadProtocol, Usage};
+use crate::domain::clients::item::ItemName;
+use crate::domain::clients::sdk;
+use crate::domain::clients::usage::{ReadProtocol, Usage};
 
 /// Returns this node's recorded reads from some addresses. The usage table bounds their size.
 /// Blocking.

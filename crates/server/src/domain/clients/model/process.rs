@@ -10,12 +10,12 @@ use quorate_core::naming::ServiceKey;
 use super::activity::POLL_GAP_MS;
 use super::report::{ChannelKind, ClientChannel, ItemUse, ReportedItem, short_hash};
 use crate::auth::{Action, Caller};
-use crate::domain::applications::application::Application;
-use crate::domain::applications::client_identity::{ClientIdentity, NameSource};
-use crate::domain::applications::config_client::{ClientEnd, ConfigClient, EndKind, HeldContent};
-use crate::domain::applications::frameworks::is_dubbo;
-use crate::domain::applications::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
-use crate::domain::applications::sdk;
+use crate::domain::clients::application::Application;
+use crate::domain::clients::client_identity::{ClientIdentity, NameSource};
+use crate::domain::clients::config_client::{ClientEnd, ConfigClient, EndKind, HeldContent};
+use crate::domain::clients::frameworks::is_dubbo;
+use crate::domain::clients::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
+use crate::domain::clients::sdk;
 
 /// A channel from any node's report.
 #[derive(Debug, Clone, Default)]

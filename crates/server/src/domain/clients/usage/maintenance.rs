@@ -18,7 +18,6 @@ use super::Usage;
 use super::attribution;
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
-use crate::domain::discovery::state::Naming;
 use crate::platform::blocking;
 use crate::platform::clock;
 
@@ -55,11 +54,14 @@ enum SaveState {
     Closed,
 }
 
+/// The connections that subscribe to each service.
+pub(crate) type SubscribedConnections = HashMap<ServiceKey, HashSet<String>>;
+
 /// The file of a node's usage records.
 pub(crate) struct UsageFile {
     path: PathBuf,
     node: Node,
-    naming: Arc<Naming>,
+    subscribers: Box<dyn Fn() -> SubscribedConnections + Send + Sync>,
     usage: Arc<Usage>,
     /// Locked during a save.
     state: Mutex<SaveState>,
@@ -70,8 +72,8 @@ impl UsageFile {
     pub(crate) fn open(
         data_dir: &Path,
         node: &Node,
-        naming: &Arc<Naming>,
         usage: &Arc<Usage>,
+        subscribers: impl Fn() -> SubscribedConnections + Send + Sync + 'static,
     ) -> Arc<Self> {
         let path = data_dir.join(FILE_NAME);
         if let Err(error) = load(&path, usage) {
@@ -83,8 +85,13 @@ impl UsageFile {
                 );
             }
         }
-        let (node, naming, usage) = (node.clone(), Arc::clone(naming), Arc::clone(usage));
-        Arc::new(Self { path, node, naming, usage, state: Mutex::new(SaveState::Saved) })
+        Arc::new(Self {
+            path,
+            node: node.clone(),
+            subscribers: Box::new(subscribers),
+            usage: Arc::clone(usage),
+            state: Mutex::new(SaveState::Saved),
+        })
     }
 
     /// Saves periodically. The first save is immediate, so that any later crash leaves a gap.
@@ -144,15 +151,10 @@ impl UsageFile {
 
     /// Records what is lost when a client leaves: its listeners and subscriptions.
     fn refresh(&self) {
-        let (usage, subscriptions, now_ms) =
-            (&self.usage, &self.naming.subscriptions, clock::unix_ms());
-        usage.refresh_listeners(&self.node);
-        let mut subscribed = HashMap::<_, HashSet<_>>::new();
-        for service in subscriptions.services() {
-            let clients = subscriptions.subscribers_of(&service).into_iter().map(|it| it.client);
-            subscribed.insert(service, clients.collect());
-        }
-        usage.services.visit_mut(0, |service, read| {
+        let now_ms = clock::unix_ms();
+        self.usage.refresh_listeners(&self.node);
+        let subscribed = (self.subscribers)();
+        self.usage.services.visit_mut(0, |service, read| {
             if subscribed.get(service).is_some_and(|clients| clients.contains(&read.connection)) {
                 read.last_ms = now_ms;
             }

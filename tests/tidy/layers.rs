@@ -7,74 +7,46 @@ const SERVER: &str = "crates/server/src/";
 
 /// The layers, bottom to top, each with its modules. A submodule that is not listed belongs to the
 /// layer of its parent.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("codec", &["codec"]),
-    ("document", &["document"]),
-    ("telemetry", &["telemetry"]),
-    ("platform", &["platform"]),
-    ("audit", &["audit"]),
-    ("auth", &["auth"]),
-    ("settings", &["settings"]),
-    (
-        "domain basics",
-        &["domain", "domain::config::kind", "domain::ai::stored_configs::registry_document"],
-    ),
-    (
-        "domain data",
-        &[
-            "domain::config",
-            "domain::ai::stored_configs",
-            "domain::safe_changes::integrations",
-            "domain::lock",
-            "domain::namespace",
-            "domain::discovery",
-            "domain::applications::model",
-            "domain::applications::usage::attribution",
-            "domain::applications::usage::callers",
-            "domain::applications::usage::maintenance",
-            "domain::applications::usage::readers",
-        ],
-    ),
-    (
-        "domain administration",
-        &[
-            "domain::access",
-            "domain::cluster::after_restore",
-            "domain::cluster::capacity_alarms",
-            "domain::ai",
-            "domain::applications::clients",
-            "domain::applications::held_version",
-            "domain::applications::known_clients",
-            "domain::applications::reach",
-            "domain::applications::received_keys",
-            "domain::config::redelivery",
-            "domain::config::replacement",
-            "domain::cluster::resource_counts",
-            "domain::safe_changes::rollout",
-        ],
-    ),
-    ("domain problems", &["domain::cluster::problems"]),
-    ("api basics", &["api"]),
-    ("domain format tests", &["domain::released_queries", "domain::released_records"]),
-    ("api state", &["api::state"]),
-    ("api protocols", &["api::dns", "api::grpc", "api::http"]),
-    (
-        "api routing and dispatch",
-        &["api::http::connection", "api::http::middleware", "api::http::routes"],
-    ),
-    ("daemon", &["daemon"]),
-    ("terminal", &["terminal"]),
-    ("client", &["client"]),
-    ("migration", &["migration"]),
-    ("cli", &["cli"]),
-    ("entry points", &["lib", "main", "testing"]),
+const LAYERS: &[&[&str]] = &[
+    &["codec"],
+    &["document"],
+    &["telemetry"],
+    &["platform"],
+    &["audit"],
+    &["auth"],
+    &["settings"],
+    &["domain::operation"],
+    &["domain::events"],
+    &["domain::policy"],
+    &["domain::integrations"],
+    &["domain::namespace"],
+    &["domain::lock"],
+    &["domain::service_records"],
+    &["domain::clients"],
+    &["domain::discovery"],
+    &["domain::config"],
+    &["domain::rollout"],
+    &["domain::ai"],
+    &["domain::access"],
+    &["domain::cluster"],
+    &["domain::reports"],
+    &["api"],
+    &["api::state"],
+    &["api::dns", "api::grpc", "api::http"],
+    &["api::http::connection", "api::http::middleware", "api::http::routes"],
+    &["daemon"],
+    &["terminal"],
+    &["client"],
+    &["migration"],
+    &["cli"],
+    &["lib", "main", "released_formats", "testing"],
 ];
 
 /// Returns the layer of a module or item, which is that of the closest listed module around it.
 fn layer(path: &[String]) -> Option<usize> {
     (1..=path.len()).rev().find_map(|length| {
         let module = path.get(..length)?.join("::");
-        LAYERS.iter().position(|(_, modules)| modules.contains(&module.as_str()))
+        LAYERS.iter().position(|modules| modules.contains(&module.as_str()))
     })
 }
 
@@ -84,7 +56,7 @@ fn layers_list_existing_modules() {
         let file = format!("{}.rs", module.replace("::", "/"));
         ["", BINARY].iter().any(|folder| root().join(SERVER).join(folder).join(&file).exists())
     };
-    let modules = LAYERS.iter().flat_map(|(_, modules)| modules.iter());
+    let modules = LAYERS.iter().flat_map(|modules| modules.iter());
     let missing: Vec<_> = modules.filter(|it| !exists(it)).map(|it| (*it).to_owned()).collect();
     assert_none("LAYERS lists modules that do not exist", &missing);
 }
@@ -97,6 +69,10 @@ fn server_imports_follow_layer_order() {
         let Some(path) = file.path.strip_prefix(SERVER).filter(|path| path.ends_with(".rs")) else {
             continue;
         };
+        // This file only declares its layers.
+        if path == "domain.rs" {
+            continue;
+        }
         let module = module_of(path);
         let Some(own) = layer(&module) else {
             findings.push(format!("{path}: not assigned to a layer in LAYERS"));
@@ -107,8 +83,8 @@ fn server_imports_follow_layer_order() {
             imports += 1;
             // A module may import from its own submodules.
             if other > own && !name.starts_with(&module) {
-                let (own, other, name) = (LAYERS[own].0, LAYERS[other].0, name.join("::"));
-                findings.push(format!("{path}: layer `{own}` imports {name} from `{other}`"));
+                let name = name.join("::");
+                findings.push(format!("{path} imports {name}, which is above {}", LAYERS[own][0]));
             }
         }
     }

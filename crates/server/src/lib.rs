@@ -26,6 +26,8 @@ pub mod daemon;
 pub mod document;
 pub mod domain;
 pub mod platform;
+#[cfg(test)]
+mod released_formats;
 pub mod settings;
 mod telemetry;
 #[doc(hidden)]

@@ -6,7 +6,7 @@
 //! - [`propose`], [`kv`]: replicated writes, and conditional writes of KV records.
 //! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
 //!   of scans.
-//! - [`page_timer`]: the time limit of a page that parses documents.
+//! - [`paging`], [`page_timer`]: the pages of a list, and the time limit of a page that parses documents.
 //! - [`config_name`]: the name of a config in JSON.
 //! - [`peer_query`]: queries to other nodes.
 //! - [`turns`]: the order in which namespaces share a limited list.
@@ -17,6 +17,7 @@ pub(crate) mod error;
 pub(crate) mod kv;
 pub(crate) mod naming_error;
 pub(crate) mod page_timer;
+pub(crate) mod paging;
 pub(crate) mod peer_query;
 pub(crate) mod policy_violation;
 pub(crate) mod propose;

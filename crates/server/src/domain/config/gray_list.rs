@@ -7,7 +7,7 @@ use quorate_core::model::gray::GrayRelease;
 
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::ListSlice;
+use crate::domain::operation::paging::ListSlice;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 

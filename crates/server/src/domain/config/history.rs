@@ -14,9 +14,9 @@ use quorate_raft::node::Node;
 use super::masking::ContentDigest;
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
-use crate::domain::Page;
 use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::paging::Page;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 

@@ -11,7 +11,7 @@ use quorate_raft::node::Node;
 use crate::auth::Caller;
 use crate::codec::glob::matches;
 use crate::codec::name_filter;
-use crate::domain::Page;
+use crate::domain::operation::paging::Page;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// A filter on one string field.

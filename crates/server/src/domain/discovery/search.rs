@@ -10,7 +10,7 @@ use super::services;
 use super::state::Naming;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::{glob, name_filter};
-use crate::domain::ListSlice;
+use crate::domain::operation::paging::ListSlice;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::service_records::{self, Service};
 

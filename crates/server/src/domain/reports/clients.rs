@@ -35,7 +35,6 @@ use self::suggest::Suggester;
 pub(crate) use self::suggest::closest_match;
 use super::holdings::{self, Holder, HolderSurvey, RunningClients};
 use crate::auth::{Action, Area, Caller};
-use crate::domain::ListSlice;
 pub use crate::domain::clients::finding::ClientFinding;
 use crate::domain::clients::item::ClientItemKind;
 pub(crate) use crate::domain::clients::item::{ItemName, ItemSuggestion};
@@ -45,6 +44,7 @@ use crate::domain::clients::model::report::NodeClients;
 use crate::domain::clients::model::survey::{
     ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
 };
+use crate::domain::operation::paging::ListSlice;
 use crate::domain::operation::peer_query::ClientScope;
 
 const MAX_CAUSES: usize = 100;

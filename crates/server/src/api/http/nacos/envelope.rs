@@ -15,9 +15,9 @@ use crate::api::params::ParamError;
 use crate::api::state::{App, ScanError};
 use crate::auth::Denied;
 use crate::codec::excerpt::limit_message;
-use crate::domain::Page;
 use crate::domain::operation::error::{OVER_CLUSTER_QUOTA, OperationError};
 use crate::domain::operation::naming_error::NamingCode;
+use crate::domain::operation::paging::Page;
 
 /// One page of results.
 #[derive(Serialize)]

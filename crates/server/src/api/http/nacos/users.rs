@@ -19,11 +19,11 @@ use crate::auth::credentials::tokens::random_string;
 use crate::auth::records::{Permission, Role};
 use crate::codec::form::FormParams;
 use crate::codec::glob::matches;
-use crate::domain::Page;
 use crate::domain::access::name_rules::ADMIN_ROLE;
 use crate::domain::access::roles;
 use crate::domain::access::transaction::AccessChangeError;
 use crate::domain::access::users::{self, AccessRecords, FIRST_ADMIN};
+use crate::domain::operation::paging::Page;
 
 /// The user, role and permission operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,7 +22,6 @@ use crate::api::native_types::service::{
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::time;
-use crate::domain::ListSlice;
 use crate::domain::discovery::batch_update::{self, InstanceUpdate};
 use crate::domain::discovery::search::{
     self, InstanceSearch, MetadataFilter, ServiceFilter, ServiceStatus, ServiceSummary,
@@ -33,6 +32,7 @@ use crate::domain::discovery::timeline::query::{
 };
 use crate::domain::discovery::{draining, unhealthy_cause};
 use crate::domain::operation::naming_error::NamingError;
+use crate::domain::operation::paging::ListSlice;
 use crate::domain::operation::peer_query::NodeScope;
 use crate::platform::clock;
 

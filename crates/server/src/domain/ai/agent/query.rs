@@ -9,10 +9,10 @@ use super::index::{AgentIndex, AgentVersion};
 use super::storage::{self, CardSlot};
 use super::{endpoint, layout};
 use crate::auth::{AiName, Allowed, Caller, Read};
-use crate::domain::Page;
 use crate::domain::ai::documents;
 use crate::domain::ai::error::{AiError, MissingPart};
 use crate::domain::ai::listing::{AiPageRequest, NameFilter};
+use crate::domain::operation::paging::Page;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// A request for a card.

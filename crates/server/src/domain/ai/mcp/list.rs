@@ -11,12 +11,12 @@ use super::layout::VersionKeys;
 use super::model::normalize;
 use super::query::StoredServer;
 use crate::auth::{Action, Caller};
-use crate::domain::Page;
 use crate::domain::ai::documents;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::listing::{AiPageRequest, NameFilter};
 use crate::domain::ai::name_index::NamespaceNames;
 use crate::domain::ai::registry::AiRegistry;
+use crate::domain::operation::paging::Page;
 
 /// Maximum number of ignored documents in one response.
 const MAX_IGNORED: usize = 100;

@@ -30,12 +30,12 @@ use crate::auth::{Caller, Denied};
 use crate::codec::excerpt::excerpt;
 use crate::codec::form::FormParams;
 use crate::codec::json_size::escaped_bytes;
-use crate::domain::Page;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, TextMatcher};
 use crate::domain::config::{self, MetadataUpdate, PublishRequest, dry_run};
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::paging::Page;
 use crate::platform::memory_budget::BudgetPermit;
 
 pub(super) async fn detail(request: &AdminRequest) -> Result<Response, ApiError> {

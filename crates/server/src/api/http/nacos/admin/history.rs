@@ -14,10 +14,10 @@ use super::{AdminRequest, responses};
 use crate::api::http::response::Response;
 use crate::auth::{Allowed, Read};
 use crate::codec::form::FormParams;
-use crate::domain::Page;
 use crate::domain::config::history;
 use crate::domain::config::search;
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::paging::Page;
 
 /// Maximum number of history entries per page.
 const MAX_PAGE_SIZE: usize = 500;

@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 
 use super::super::envelope::ApiVersion;
 use crate::codec::glob;
-use crate::domain::Page;
 use crate::domain::discovery::service_info::{Host, MetadataJson};
 use crate::domain::discovery::subscribe::Subscriber;
+use crate::domain::operation::paging::Page;
 use crate::domain::service_records::{Selector, Service};
 
 /// One page of results in the v3 format.

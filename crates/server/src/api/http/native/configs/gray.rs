@@ -7,10 +7,10 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request,
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{GrayPage, GrayRow, GrayWithContent};
 use crate::auth::Caller;
-use crate::domain::ListSlice;
 use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
 use crate::domain::config::masking::ContentDigest;
 use crate::domain::config::search::TextMatcher;
+use crate::domain::operation::paging::ListSlice;
 
 /// Default number of releases per response.
 const DEFAULT_LIMIT: usize = 50;

@@ -10,11 +10,11 @@ use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, survey_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::config::{ConfigListenerPage, ConfigListenerRow, ConfigName};
-use crate::domain::ListSlice;
 use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::listener_clients::{
     self, AddressListeners, ConfigListener, ListeningClient,
 };
+use crate::domain::operation::paging::ListSlice;
 use crate::domain::reports::known_clients::{
     self, DescribedListeners, KnownClientsQuery, ListenerFacts,
 };

@@ -6,9 +6,9 @@ use crate::api::http::native::pipeline::parameters::ROW_LIMITS;
 use crate::api::http::native::pipeline::reply::{Json, NativeResult};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::auth::Caller;
-use crate::domain::ListSlice;
 use crate::domain::lock::list::{self, HeldLock};
 use crate::domain::lock::owned::LockKind;
+use crate::domain::operation::paging::ListSlice;
 
 /// The response of `GET /quorate/v1/locks`.
 #[derive(Serialize)]

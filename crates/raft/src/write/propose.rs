@@ -13,12 +13,13 @@ use openraft::errors::ClientWriteError;
 use quorate_core::codec::{decode_proposal, encode_command, encode_proposal};
 use quorate_core::command::{Command, Outcome, ProposalId, Reply};
 use quorate_core::time::Revision;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::batch::{self, ProposalQueue, QueuedProposal};
 use super::forward::Forwarder;
 use super::pending::{AttemptError, PendingProposal, Signal};
-use super::quota::DataQuota;
+use super::quota::{DataQuota, QuotaReservation};
 use crate::error::ProposeError;
 use crate::log::{ExhaustedResource, LogHandle};
 use crate::membership::current_leader::{Leader, Leadership};
@@ -43,6 +44,13 @@ struct Attempts {
     is_in_flight: bool,
     /// The reason for the last rejection.
     last_error: Option<AttemptError>,
+}
+
+/// A timestamped proposal, with the reservations that last until it has a result.
+struct AdmittedProposal {
+    record: Record,
+    memory: OwnedSemaphorePermit,
+    quota: Option<QuotaReservation>,
 }
 
 /// Proposes this node's writes and the writes that followers forward to it.
@@ -118,6 +126,8 @@ impl Proposer {
         }
     }
 
+    /// Sends the proposal to the leader, and again after each rejection or change of leader, until
+    /// this node has applied it.
     async fn attempt(
         &self,
         bytes: &Bytes,
@@ -128,10 +138,10 @@ impl Proposer {
         loop {
             let leader = leaders.borrow_and_update().clone();
             let leader = leader.filter(|leader| !attempts.is_in_flight_to(leader));
-            let early = leader
+            let awaited_revision = leader
                 .as_ref()
                 .and_then(|leader| self.revision_to_await(proposal, attempts, leader));
-            if let Some(leader) = leader.filter(|_| early.is_none()) {
+            if let Some(leader) = leader.filter(|_| awaited_revision.is_none()) {
                 attempts.in_doubt += 1;
                 attempts.is_in_flight = true;
                 self.send_to_leader(&leader, proposal.id(), bytes).await?;
@@ -156,7 +166,7 @@ impl Proposer {
                 changed = leaders.changed() => if changed.is_err() {
                     return Err(ProposeError::Stopped);
                 },
-                () = self.replica.progress.wait_for(early.unwrap_or_default()), if early.is_some() => {}
+                () = self.replica.progress.wait_for(awaited_revision.unwrap_or_default()), if awaited_revision.is_some() => {}
                 () = self.tasks.stopped() => return Err(ProposeError::Stopped),
             }
         }
@@ -213,50 +223,16 @@ impl Proposer {
         command: &Bytes,
         reject: impl FnOnce(AttemptError) + Send + 'static,
     ) -> Result<(), ProposeError> {
-        match self.voters.write_capacity(command.len()) {
-            WriteCapacity::Here => {}
-            // Another voter is about to take over as leader, so make the proposer retry.
-            WriteCapacity::Elsewhere => {
-                reject(AttemptError::NotLeader);
-                return Ok(());
-            }
-            WriteCapacity::Nowhere(resource) => {
-                reject(AttemptError::NoSpace(resource));
-                return Ok(());
-            }
-        }
-        if command.len() > MAX_COMMAND_BYTES {
-            // Only a follower of an earlier release forwards an oversized proposal, because it does
-            // not check the size itself.
-            reject(AttemptError::Overloaded);
-            return Ok(());
-        }
-        // Also require a majority. A leader whose Raft task is blocked on the disk still reports
-        // itself as leader, but no longer gets acknowledgments.
-        let term = self.leadership.term().filter(|_| self.leadership.has_majority());
-        let timestamp = term.and_then(|term| self.replica.clock.timestamp(term));
-        let Some((term, timestamp)) = term.zip(timestamp) else {
-            reject(AttemptError::NotLeader);
-            return Ok(());
-        };
-        let Some(reserved) = self.queue.reserve(command.len()) else {
-            reject(AttemptError::Overloaded);
-            return Ok(());
-        };
-        let room =
-            decode_proposal(command.clone()).map_err(|_| AttemptError::Malformed).and_then(|it| {
-                self.replica.store.with_state(|state| self.quota.reserve(state, term, &it.command))
-            });
-        let room = match room {
-            Ok(room) => room,
+        let AdmittedProposal { record, memory, quota } = match self.admit(id, command) {
+            Ok(admitted) => admitted,
             Err(error) => {
                 reject(error);
                 return Ok(());
             }
         };
-        let record = Record(encode_proposal(id, timestamp, command));
         let on_result = Box::new(move |result| {
-            drop((reserved, room));
+            drop(memory);
+            drop(quota);
             match result {
                 Ok(_) => {}
                 Err(ClientWriteError::ForwardToLeader(_)) => reject(AttemptError::NotLeader),
@@ -266,6 +242,33 @@ impl Proposer {
             }
         });
         self.queue.send(QueuedProposal { record, on_result }).await
+    }
+
+    /// Checks that this node can commit a proposal now, and reserves what it needs until then.
+    fn admit(&self, id: ProposalId, command: &Bytes) -> Result<AdmittedProposal, AttemptError> {
+        match self.voters.write_capacity(command.len()) {
+            WriteCapacity::Here => {}
+            // Another voter is about to take over as leader, so make the proposer retry.
+            WriteCapacity::Elsewhere => return Err(AttemptError::NotLeader),
+            WriteCapacity::Nowhere(resource) => return Err(AttemptError::NoSpace(resource)),
+        }
+        if command.len() > MAX_COMMAND_BYTES {
+            // Only a follower of an earlier release forwards an oversized proposal, because it does
+            // not check the size itself.
+            return Err(AttemptError::Overloaded);
+        }
+        // Also require a majority. A leader whose Raft task is blocked on the disk still reports
+        // itself as leader, but no longer gets acknowledgments.
+        let term = self.leadership.term().filter(|_| self.leadership.has_majority());
+        let term = term.ok_or(AttemptError::NotLeader)?;
+        let timestamp = self.replica.clock.timestamp(term).ok_or(AttemptError::NotLeader)?;
+        let memory = self.queue.reserve(command.len()).ok_or(AttemptError::Overloaded)?;
+        let decoded = decode_proposal(command.clone()).map_err(|_| AttemptError::Malformed)?;
+        let store = &self.replica.store;
+        let quota = store.with_state(|state| self.quota.reserve(state, term, &decoded.command))?;
+        drop(decoded);
+        let record = Record(encode_proposal(id, timestamp, command));
+        Ok(AdmittedProposal { record, memory, quota })
     }
 }
 

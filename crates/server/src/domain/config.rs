@@ -153,11 +153,12 @@ pub(crate) async fn publish(
     // The deadline is meant only for consensus, so extend it by the time spent on validation, which
     // is slow for large content.
     let deadline = deadline + started.elapsed();
-    let (key, is_gray) = (GroupKey::clone(&request.key), request.rule.is_some());
-    let result =
-        propose_config_write(node, Subject::Config(key), request.into_command(), deadline).await;
-    let is_mismatch = matches!(result, Err(OperationError::CasMismatch { .. }));
-    if is_mismatch && is_gray { Err(OperationError::GrayCasMismatch) } else { result }
+    let subject = Subject::Config(GroupKey::clone(&request.key));
+    let is_gray = request.rule.is_some();
+    match propose_config_write(node, subject, request.into_command(), deadline).await {
+        Err(OperationError::CasMismatch { .. }) if is_gray => Err(OperationError::GrayCasMismatch),
+        result => result,
+    }
 }
 
 /// Fills in the stored content type if the request has none.
@@ -214,12 +215,12 @@ pub(crate) async fn publish_and_wait(
     wait: Option<Wait>,
     deadline: Instant,
 ) -> Result<(Reply, Option<DeliveryReport>), OperationError> {
-    let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
+    let Some(Wait { percent, timeout }) = wait else {
         return Ok((publish(node, request, deadline).await?, None));
     };
-    let awaited = AwaitedListeners::of_publish(node, &request, fraction, deadline).await;
+    let awaited = AwaitedListeners::of_publish(node, &request, percent, deadline).await;
     let reply = publish(node, request, deadline).await?;
-    let delivery = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
+    let delivery = awaited.wait(node, reply.revision, Instant::now() + timeout).await;
     Ok((reply, Some(delivery)))
 }
 
@@ -233,8 +234,9 @@ pub(crate) async fn check(node: &Node, request: &PublishRequest) -> Result<(), O
     let PublishRequest { key, content, md5, rule, .. } = request;
     let part = capacity::WritePart::publish(key, content.len(), *md5, rule.as_ref());
     capacity::check(node, &[part]).await?;
-    let (kind, data_key) = (request.published_type(node), &request.metadata.encrypted_data_key);
-    content_check::check(node, &request.key, kind, &request.content, data_key).await
+    let content_type = request.published_type(node);
+    let data_key = &request.metadata.encrypted_data_key;
+    content_check::check(node, key, content_type, content, data_key).await
 }
 
 /// New values for a config's metadata. `None` keeps the stored value.

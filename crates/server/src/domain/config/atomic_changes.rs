@@ -129,12 +129,12 @@ pub(crate) async fn change_and_wait(
     deadline: Instant,
 ) -> Result<(Reply, Option<DeliveryReport>), OperationError> {
     let wait = wait.filter(|_| options.mode == WriteMode::Commit);
-    let Some(Wait { percent: fraction, timeout: at_most }) = wait else {
+    let Some(Wait { percent, timeout }) = wait else {
         return Ok((change_with(node, items, options, deadline).await?, None));
     };
-    let awaited = AwaitedListeners::of_changes(node, &items, fraction, deadline).await;
+    let awaited = AwaitedListeners::of_changes(node, &items, percent, deadline).await;
     let reply = change_with(node, items, options, deadline).await?;
-    let delivery = awaited.wait(node, reply.revision, Instant::now() + at_most).await;
+    let delivery = awaited.wait(node, reply.revision, Instant::now() + timeout).await;
     Ok((reply, Some(delivery)))
 }
 

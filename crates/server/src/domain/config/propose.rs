@@ -39,6 +39,7 @@ pub(crate) async fn propose_config_write(
     if !node.store().with_state(|state| involves_policy(state, &command)) {
         check_level(node, &command, deadline).await?;
         let reply = propose_in_turn(node, &subject, encode_command(&command), deadline).await?;
+        // A policy that this node had not applied yet makes the write take the path below.
         if reply.outcome != Outcome::PolicyChanged {
             return reply_to_result(reply, subject);
         }
@@ -102,6 +103,8 @@ fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
     }
 }
 
+/// Decides with the current policies, and writes a transaction that expects them. Decides again if
+/// a policy changes in between.
 async fn write_transaction(
     node: &Node,
     subject: Subject,

@@ -133,15 +133,15 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
     Ok(ok(&result.map_err(|failure| change_failed(&failure))?))
 }
 
-fn read_wait(fraction: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, ChangeFieldError> {
+fn read_wait(percent: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, ChangeFieldError> {
     let (default, max) = WAIT_MS;
-    let Some(text) = fraction else { return Ok(None) };
-    let fraction = ListenerPercent::parse(text).ok_or(ChangeFieldError::Wait)?;
+    let Some(text) = percent else { return Ok(None) };
+    let percent = ListenerPercent::parse(text).ok_or(ChangeFieldError::Wait)?;
     let ms = ms.unwrap_or(default);
     if !(1..=max).contains(&ms) {
         return Err(ChangeFieldError::WaitTimeout { max });
     }
-    Ok(Some(Wait { percent: fraction, timeout: Duration::from_millis(ms) }))
+    Ok(Some(Wait { percent, timeout: Duration::from_millis(ms) }))
 }
 
 struct ParsedChanges {

@@ -115,10 +115,10 @@ impl PublishOptions {
         let wait = match params.first("wait-for-listeners")? {
             None => None,
             Some(text) => {
-                let fraction = ListenerPercent::parse(text.trim());
+                let percent = ListenerPercent::parse(text.trim());
                 let expected = "all or a percentage such as 50%";
-                let fraction =
-                    fraction.ok_or_else(|| invalid("wait-for-listeners", &text, expected))?;
+                let percent =
+                    percent.ok_or_else(|| invalid("wait-for-listeners", &text, expected))?;
                 let (default, max) = WAIT_MS;
                 let at_most = match params.first("wait-timeout-ms")? {
                     None => default,
@@ -129,7 +129,7 @@ impl PublishOptions {
                         })?
                     }
                 };
-                Some(Wait { percent: fraction, timeout: Duration::from_millis(at_most) })
+                Some(Wait { percent, timeout: Duration::from_millis(at_most) })
             }
         };
         let is_dry_run = match params.first("dry-run")?.as_deref().map(str::trim) {

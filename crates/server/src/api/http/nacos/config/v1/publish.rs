@@ -2,12 +2,13 @@
 //! error message.
 
 use std::borrow::Cow;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
+use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 
 use super::super::publish_options::{self, InvalidOption, PublishOptions};
@@ -44,19 +45,22 @@ pub(crate) async fn publish(
     let start = Instant::now();
     let requester = client_address::app(&parts.headers).map(str::to_owned);
     // The body is dropped after parsing, but its reservation is held until the publish completes.
-    let large = buffered.bytes.len() > body::LARGE_BYTES;
-    let decoded = body::off_thread(large, move || {
+    let is_large = buffered.bytes.len() > body::LARGE_BYTES;
+    let parsed = body::off_thread(is_large, move || {
         let form = body::form(&parts.headers, &buffered.bytes);
         let query = parts.uri.query().unwrap_or_default();
-        let read = read(query, form, parts.uri.path(), &parts.headers, &client)?;
-        Ok((read, client.caller, buffered.into_permit()))
+        let form = read(query, form, parts.uri.path(), &parts.headers, &client)?;
+        Ok((form, client.caller, buffered.into_permit()))
     });
-    let (PublishForm { request, tenant, options }, caller, permit) = match decoded.await {
-        Ok(decoded) => decoded,
+    let (form, caller, reservation) = match parsed.await {
+        Ok(parsed) => parsed,
         Err(rejection) => return *rejection,
     };
-    if (options.is_dry_run || request.expected.is_some())
-        && let Err(denied) = authorize_comparison(&app.node, &caller, &request.key)
+    let PublishForm { request, tenant, options } = form;
+
+    // Both tell the caller whether a guess equals the stored content.
+    let compares_content = options.is_dry_run || request.expected.is_some();
+    if compares_content && let Err(denied) = authorize_comparison(&app.node, &caller, &request.key)
     {
         return *EarlyResponse::from(denied);
     }
@@ -66,32 +70,63 @@ pub(crate) async fn publish(
         set_revision(response.headers_mut(), app.node.store().revision());
         return response;
     }
-    let (key, md5, ip) =
-        (GroupKey::clone(&request.key), request.md5, request.write_source.ip.clone());
-    let (wait, deadline) = (options.wait, app.deadline());
-    let outcome = config::publish_and_wait(&app.node, request, wait, deadline).await;
-    drop(permit);
+
+    let log = PublishLog::new(&request, tenant, requester);
+    let outcome = config::publish_and_wait(&app.node, request, options.wait, app.deadline()).await;
+    drop(reservation);
     let elapsed = start.elapsed();
     app.metrics.record_publish(elapsed);
-    let (key, tenant, requester) = (&key, tenant.as_str(), requester.as_deref());
-    if client_log::is_enabled() {
-        let line = RequestLine { elapsed, ip: &ip, key, tenant, app: requester };
-        line.publish(outcome.is_ok(), md5);
-    }
+    log.request(elapsed, outcome.is_ok());
     match outcome {
-        Err(failure) => failure_response(&app, &failure),
         Ok((reply, delivery)) => {
-            if client_log::is_tracing() {
-                let (self_ip, at_ms) = (app.self_ip.as_ref(), clock::unix_ms());
-                PersistLine { self_ip, key, tenant, app: requester, at_ms }.published(md5);
-            }
+            log.persisted(&app);
             let mut response = done(reply.revision);
             publish_options::add_delivery_headers(response.headers_mut(), delivery.as_ref());
             response
         }
+        Err(failure) => failure_response(&app, &failure),
     }
 }
 
+/// What the client log needs of a publish, whose request the operation consumes.
+struct PublishLog {
+    key: GroupKey,
+    md5: Md5,
+    ip: String,
+    tenant: String,
+    requester: Option<String>,
+}
+
+impl PublishLog {
+    fn new(request: &PublishRequest, tenant: String, requester: Option<String>) -> Self {
+        let key = GroupKey::clone(&request.key);
+        Self { key, md5: request.md5, ip: request.write_source.ip.clone(), tenant, requester }
+    }
+
+    fn request(&self, elapsed: Duration, is_published: bool) {
+        if client_log::is_enabled() {
+            let Self { key, md5, ip, tenant, requester } = self;
+            let line = RequestLine { elapsed, ip, key, tenant, app: requester.as_deref() };
+            line.publish(is_published, *md5);
+        }
+    }
+
+    fn persisted(&self, app: &App) {
+        if client_log::is_tracing() {
+            let line = PersistLine {
+                self_ip: app.self_ip.as_ref(),
+                key: &self.key,
+                tenant: &self.tenant,
+                app: self.requester.as_deref(),
+                at_ms: clock::unix_ms(),
+            };
+            line.published(self.md5);
+        }
+    }
+}
+
+/// Parses and authorizes a publish. The checks run in Nacos's order, because the first failure
+/// determines the response.
 pub(super) fn read(
     query: &str,
     form: Form<'_>,

@@ -68,13 +68,14 @@ pub(crate) fn hold(node: &Node, capacity: &ListenerCapacity) -> Result<CountedPo
     Ok(CountedPoll(node.polls().open(Vec::new(), ClientLabels::default())?, permits))
 }
 
-/// Returns the indexes of the keys to report as changed.
+/// Returns the keys to report as changed.
 pub(crate) fn compare(
     node: &Node,
     keys: &Allowed<Read, Vec<PolledKey>>,
     labels: &ClientLabels,
-) -> Vec<usize> {
-    node.polls().changed(keys, |key| node.store().md5_for(key, labels))
+) -> Vec<PolledKey> {
+    let changed = node.polls().changed(keys, |key| node.store().md5_for(key, labels));
+    keys_at(keys, &changed)
 }
 
 /// The result of registering a long poll.
@@ -99,10 +100,11 @@ pub(crate) fn register(
         Ok(permits) => permits,
         // Still report changed keys, and reject only a poll that would have to wait.
         Err(reason) => {
-            return match &*compare(node, &keys, labels) {
-                [] => RegisteredPoll::Rejected(reason.into()),
-                changed => differs(&keys, changed),
-            };
+            let changed = compare(node, &keys, labels);
+            if changed.is_empty() {
+                return RegisteredPoll::Rejected(reason.into());
+            }
+            return RegisteredPoll::Changed(changed);
         }
     };
     match node.polls().open(keys.into_key(), labels.clone()) {
@@ -111,13 +113,13 @@ pub(crate) fn register(
             if changed.is_empty() {
                 RegisteredPoll::Held(CountedPoll(poll, permits))
             } else {
-                differs(poll.keys(), &changed)
+                RegisteredPoll::Changed(keys_at(poll.keys(), &changed))
             }
         }
         Err(reason) => RegisteredPoll::Rejected(reason.into()),
     }
 }
 
-fn differs(keys: &[PolledKey], changed: &[usize]) -> RegisteredPoll {
-    RegisteredPoll::Changed(changed.iter().filter_map(|index| keys.get(*index)).cloned().collect())
+fn keys_at(keys: &[PolledKey], indexes: &[usize]) -> Vec<PolledKey> {
+    indexes.iter().filter_map(|index| keys.get(*index)).cloned().collect()
 }

@@ -3,7 +3,8 @@
 use quorate_raft::node::Staleness;
 use tokio::time::sleep;
 
-use super::{PollForm, PollStep, deny};
+use super::form::PollForm;
+use super::{PollStep, deny};
 use crate::api::http::request::sender::Client;
 use crate::api::http::response::{Response, unavailable};
 use crate::api::http_failover::{ClientSearch, POLL_THROTTLE, STALE};

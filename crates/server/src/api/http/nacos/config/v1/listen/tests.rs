@@ -2,9 +2,12 @@
 //! `tests/conformance`.
 
 use http_body_util::Full;
+use hyper::HeaderMap;
 
+use super::form::{parse, version};
 use super::*;
 use crate::api::http::response::tests::response_parts;
+use crate::codec::form::Form;
 
 const PATH: &str = "/nacos/v1/cs/configs/listener";
 

@@ -44,26 +44,29 @@ impl Registry {
     ) -> bool {
         self.write(|state| {
             let local = state.newest(service, client).filter(|(set, _)| *set == state.local_set);
-            let before = match local {
+            let previous = match local {
                 Some((_, Registration { data: RecordData::Live(existing), version, .. })) => {
-                    Some((*version, **existing == *instances))
+                    Some((*version, existing))
                 }
                 _ => None,
             };
-            if let Some((version, true)) = before
-                && !client.uses_heartbeats()
-            {
+            let is_first = previous.is_none();
+            let identical = previous.filter(|(_, existing)| ***existing == *instances);
+            match identical.map(|(version, _)| version) {
                 // An identical registration counts as a heartbeat and notifies no subscriber.
-                state.record_heartbeat(version, now);
-                return false;
-            }
-            if before.is_none_or(|(_, is_identical)| !is_identical) {
-                let cause = ChangeCause::ClientRequest;
-                state.journal_difference(service, client, &instances, cause, removal_cause);
+                Some(version) if !client.uses_heartbeats() => {
+                    state.record_heartbeat(version, now);
+                    return false;
+                }
+                Some(_) => {}
+                None => {
+                    let cause = ChangeCause::ClientRequest;
+                    state.journal_difference(service, client, &instances, cause, removal_cause);
+                }
             }
             let timestamp = state.timestamp();
             state.write_own(service, client, RecordData::Live(instances.into()), timestamp, now);
-            before.is_none()
+            is_first
         })
     }
 

@@ -236,29 +236,30 @@ pub(super) async fn publish(
     published: Box<[Instance]>,
     kind: RegistrationKind,
 ) -> Result<(), GrpcError> {
-    let (node, deadline) = (&server.app.node, server.app.deadline());
-    draining::before_registration(node, key, Some(&connection.client), &published, deadline).await;
-    let left_out = StaleOverrides::dropped_by(node, key, &connection.client, &published);
-    let result = connection.with_services(|services| {
-        // The Java SDK deregisters a batch by registering the rest of it.
-        let is_empty = published.is_empty();
-        let is_batch = published.len() > 1;
-        let is_recorded = instances::register(node, key, &connection.client, published, kind)?;
-        if is_batch {
+    let node = &server.app.node;
+    let deadline = server.app.deadline();
+    let client = &connection.client;
+    draining::before_registration(node, key, Some(client), &published, deadline).await;
+    let stale_overrides = StaleOverrides::dropped_by(node, key, client, &published);
+    let registered = connection.with_services(|services| {
+        let count = published.len();
+        let is_first = instances::register(node, key, client, published, kind)?;
+        if count > 1 {
             services.batches.insert(ServiceKey::clone(key));
         } else {
             services.batches.remove(&**key);
         }
-        if is_empty && services.published.contains(&**key) {
+        // The Java SDK deregisters a batch by registering the rest of it, which can be nothing.
+        if count == 0 && services.published.contains(&**key) {
             connection.history.lock().deregister(key);
-        } else if is_recorded {
+        } else if is_first {
             connection.history.lock().deregistered.retain(|it| *it != **key);
             services.published.insert(ServiceKey::clone(key));
         }
         Ok(())
     });
-    result.unwrap_or_else(|| Err(GrpcError::new(301, "Connection is unregistered.")))?;
-    left_out.remove(node, key, deadline).await;
+    registered.unwrap_or_else(|| Err(GrpcError::new(301, "Connection is unregistered.")))?;
+    stale_overrides.remove(node, key, deadline).await;
     Ok(())
 }
 

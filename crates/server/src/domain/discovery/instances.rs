@@ -53,31 +53,44 @@ pub(crate) fn check(instance: &Instance) -> Result<(), NamingError> {
 /// Time for which an empty service without stored settings stays listed.
 const EMPTY_SERVICE_TTL_MS: u64 = 60_000;
 
-/// Rejects mixing ephemeral and persistent instances in one service.
-fn check_kind(
-    node: &Node,
-    key: &ServiceKey,
-    is_ephemeral: bool,
-    verb: &str,
-) -> Result<(), NamingError> {
-    let has_others = if is_ephemeral {
-        node.store().with_state(|state| {
-            state.has_non_auth_kv_entries() && service_records::has_instances(state, key)
-        })
-    } else {
-        node.naming().is_published(key)
-    };
-    if has_others { Err(wrong_kind(key, is_ephemeral, verb)) } else { Ok(()) }
+/// Rejects a persistent instance in a service that has ephemeral ones.
+fn check_has_no_ephemeral(node: &Node, key: &ServiceKey) -> Result<(), NamingError> {
+    if !node.naming().is_published(key) {
+        return Ok(());
+    }
+    let service = key.grouped_name();
+    Err(NamingError::exception(&format!(
+        "Current service {service} is ephemeral service, can't register persistent instance."
+    )))
 }
 
-fn wrong_kind(key: &ServiceKey, is_ephemeral: bool, verb: &str) -> NamingError {
-    let (existing, requested) =
-        if is_ephemeral { ("persistent", "ephemeral") } else { ("ephemeral", "persistent") };
+/// Rejects ephemeral instances in a service that has persistent ones.
+fn check_has_no_persistent(
+    node: &Node,
+    key: &ServiceKey,
+    instances: &[Instance],
+) -> Result<(), NamingError> {
+    let has_persistent = node.store().with_state(|state| {
+        state.has_non_auth_kv_entries() && service_records::has_instances(state, key)
+    });
+    if !has_persistent {
+        return Ok(());
+    }
     let service = key.grouped_name();
+    let verb = if instances.len() == 1 { "register" } else { "batch register" };
+    Err(NamingError::exception(&format!(
+        "Current service {service} is persistent service, can't {verb} ephemeral instance."
+    )))
+}
+
+fn capacity_full(node: &Node, key: &ServiceKey) -> NamingError {
+    let source = node.limit_source(|it| it.instance_bytes);
+    let namespace = key.namespace();
     let text = format!(
-        "Current service {service} is {existing} service, can't {verb} {requested} instance."
+        "the capacity for ephemeral instances is full{source}, and no reserve is left for \
+         namespace {namespace:?}; deregister instances, or raise the memory limit on every voter"
     );
-    NamingError::exception(&text)
+    NamingError::Rejected { status: StatusCode::TOO_MANY_REQUESTS, code: NamingCode::Server, text }
 }
 
 /// The type of a request that registers ephemeral instances.
@@ -97,16 +110,10 @@ pub(crate) fn register(
     instances: Box<[Instance]>,
     kind: RegistrationKind,
 ) -> Result<bool, NamingError> {
-    let verb = if instances.len() == 1 { "register" } else { "batch register" };
-    check_kind(node, key, true, verb)?;
-    if !node.naming().admit(node.data_limits().instance_bytes, key, client, &instances) {
-        let (source, namespace) = (node.limit_source(|it| it.instance_bytes), key.namespace());
-        let text = format!(
-            "the capacity for ephemeral instances is full{source}, and no reserve is left for \
-             namespace {namespace:?}; deregister instances, or raise the memory limit on every voter"
-        );
-        let status = StatusCode::TOO_MANY_REQUESTS;
-        return Err(NamingError::Rejected { status, code: NamingCode::Server, text });
+    check_has_no_persistent(node, key, &instances)?;
+    let capacity = node.data_limits().instance_bytes;
+    if !node.naming().admit(capacity, key, client, &instances) {
+        return Err(capacity_full(node, key));
     }
     let now = Instant::now();
     Ok(match kind {
@@ -295,7 +302,7 @@ pub(crate) async fn register_persistent(
     cause: ChangeCause,
     deadline: Instant,
 ) -> Result<(), NamingError> {
-    check_kind(node, key, false, "register")?;
+    check_has_no_ephemeral(node, key)?;
     draining::before_registration(node, key, None, std::slice::from_ref(instance), deadline).await;
     let kv_key = service_records::instance_key(key, &instance.ip, instance.port);
     let before = node.store().with_state(|state| service_records::instance(state, &kv_key));

@@ -22,15 +22,20 @@ use crate::domain::discovery::{InstanceLocation, draining};
 use crate::domain::operation::naming_error::NamingCode;
 use crate::domain::service_records::InstanceOverride;
 
-/// The service, the instance, and whether the instance is ephemeral.
-type InstanceTarget = (Allowed<Write, ServiceKey>, Instance, bool);
+/// The instance that a request names, in a service that the caller may change.
+struct InstanceTarget {
+    key: Allowed<Write, ServiceKey>,
+    instance: Instance,
+    is_ephemeral: bool,
+}
 
 fn parse_target(request: &NamingRequest) -> Result<InstanceTarget, ApiError> {
     let parameters = request.parameters()?;
-    let (key, instance) = (request.authorized_key(&parameters)?, parameters.instance()?);
+    let key = request.authorized_key(&parameters)?;
+    let instance = parameters.instance()?;
     let is_ephemeral = parameters.is_ephemeral()?;
     instances::check(&instance)?;
-    Ok((key, instance, is_ephemeral))
+    Ok(InstanceTarget { key, instance, is_ephemeral })
 }
 
 /// Returns the cause of a request's change. SDKs do not use the admin and console routes.
@@ -41,6 +46,7 @@ const fn cause(request: &NamingRequest, if_client: ChangeCause) -> ChangeCause {
     }
 }
 
+/// Records who sent a change, for the timeline of the service.
 fn record_sender(
     request: &NamingRequest,
     key: &ServiceKey,
@@ -52,8 +58,10 @@ fn record_sender(
     app.timeline.registrants.record(key, address, cause, Some((sender, &client.caller)));
 }
 
+/// Registers one instance. HTTP has no connection that could own an ephemeral one, so its address
+/// is its client.
 pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiError> {
-    let (key, instance, is_ephemeral) = parse_target(request)?;
+    let InstanceTarget { key, instance, is_ephemeral } = parse_target(request)?;
     let node = &request.app.node;
     if is_ephemeral {
         let client = ClientId::for_address(&instance.ip, instance.port);
@@ -116,7 +124,7 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
 /// Replaces the whole override of an instance, that is, the attributes that an operator sets in
 /// place of the registered ones. The instance does not have to be registered.
 pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {
-    let (key, instance, is_ephemeral) = parse_target(request)?;
+    let InstanceTarget { key, instance, is_ephemeral } = parse_target(request)?;
     let (node, deadline) = (&request.app.node, request.app.deadline());
     let address = InstanceLocation::from(&instance);
     instances::catch_up(node, &key, address, deadline).await?;

@@ -19,6 +19,7 @@ pub(crate) mod monitor;
 pub(super) mod probe;
 mod prometheus;
 pub(crate) mod report;
+mod roles;
 mod roster;
 pub(crate) mod runner;
 pub(crate) mod sample;

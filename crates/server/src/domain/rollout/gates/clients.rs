@@ -7,13 +7,14 @@ use quorate_core::naming::registry::node_records::SetId;
 
 use super::baseline::StepBaseline;
 use super::report::{GateCode, GateKind, GateReport, GateResult, GateStatus};
-use super::roster::{ConfigRoster, GRACE, RosterInput, WatchedClient};
+use super::roles::ClientRoles;
+use super::roster::{ConfigRoster, RECONNECT_SAMPLES, RosterInput};
 use super::sample::{ClientSample, ConfigSample, MAX_ADDRESSES};
 use super::stops::{ApplicationClients, REPEATED};
 use super::{canary, delivery};
 use crate::domain::clients::application::Application;
-use crate::domain::clients::config_client::{ConfigClient, EndKind};
-use crate::domain::clients::runs::{ContentStarts, RoutineRuns};
+use crate::domain::clients::config_client::ConfigClient;
+use crate::domain::clients::runs::ContentStarts;
 use crate::domain::policy::strategy::step::StepSelector;
 
 /// Maximum number of lost addresses in a result.
@@ -56,7 +57,7 @@ impl ClientsGate {
             baseline,
             rosters: Vec::new(),
             has_missed_node: false,
-            node_stopped_for: GRACE,
+            node_stopped_for: RECONNECT_SAMPLES,
         }
     }
 
@@ -128,7 +129,7 @@ impl ClientsGate {
             created_ms: step.created_ms,
             since_ms: self.baseline.since.unwrap_or(self.baseline.date),
             previous_ms: self.previous_ms,
-            is_node_stopped: self.node_stopped_for < GRACE,
+            is_node_stopped: self.node_stopped_for < RECONNECT_SAMPLES,
         }
     }
 
@@ -158,84 +159,38 @@ impl ClientsGate {
         report: &mut GateReport,
     ) {
         let RosterInput { sample, config, since_ms, .. } = input;
-        let facts = roster.clients().map(|it| &it.client);
-        let (routine, starts) = (
-            RoutineRuns::without(config.md5, facts.clone()),
-            ContentStarts::new(config.md5, facts.clone()),
-        );
+        let clients = roster.clients().map(|it| &it.client);
+        let roles = ClientRoles::new(sample, config.md5, since_ms, clients.clone());
+        let starts = ContentStarts::new(config.md5, clients);
         report.gates.extend(check_starts(&starts, roster, input));
-        let registering: BTreeSet<_> =
-            facts.filter(|it| it.has_registered).map(ConfigClient::program).collect();
-        let mut applications = BTreeMap::<_, Vec<&WatchedClient>>::new();
-        for run in roster.clients() {
-            let client = &run.client;
-            let is_starting = !sample.has_started(client)
-                && client.connected_ms >= Some(since_ms)
-                && registering.contains(&client.program());
-            let is_job =
-                run.received_ms.is_some() && client.end.is_some() && routine.explain(client);
-            if (client.has_listened || client.has_registered) && !is_starting && !is_job {
-                applications.entry(&client.application).or_default().push(run);
-            }
-        }
-        // An application whose runs all began during the rollout and ended soon is a job.
-        applications.retain(|_, runs| {
-            runs.iter().map(|it| &it.client).any(|it| {
-                let is_earlier = it.connected_ms < Some(since_ms)
-                    && it.end.is_none_or(|end| end.time_ms > since_ms);
-                is_earlier
-                    || sample.has_lasted(it)
-                    || it.end_kind() == Some(EndKind::ConnectionLost)
-            })
-        });
-        let has_started =
-            |it: &WatchedClient| registering.is_empty() || sample.has_started(&it.client);
-        for (application, all) in applications {
-            let has_losses = all.iter().any(|it| it.is_stopped && it.received_ms.is_some());
-            let is_job =
-                |it: &WatchedClient| !has_losses && routine.may_include(&it.client, sample.date);
-            let (step_ms, size) = (self.baseline.date, self.baseline.size(index, application));
-            let (failed_starts, limit) = (starts.failed.clone(), self.max_loss_percent);
-            let mut clients = ApplicationClients {
+        for (application, runs) in roles.applications(roster.clients()) {
+            let lasting = roles.lasting_listeners(&runs);
+            let clients = ApplicationClients {
                 sample,
-                all,
-                failed_starts,
-                step_ms,
-                size,
-                wanted: None,
-                limit,
+                all: runs,
+                failed_starts: starts.failed.clone(),
+                step_ms: self.baseline.date,
+                size: self.baseline.size(index, application),
+                wanted: step.share.and_then(|selector| selector.share_of(lasting.len())),
+                limit: self.max_loss_percent,
             };
-            // The step waits for a young client from before the rollout, which may be a worker.
-            let lasting = clients.listening().filter(|it| {
-                !is_job(it) && (has_started(it) || it.client.connected_ms < Some(since_ms))
-            });
-            let lasting: Vec<_> = lasting.collect();
-            clients.wanted = step.share.and_then(|selector| selector.share_of(lasting.len()));
-            let (delivery, health) =
-                (delivery::evaluate(&clients, step.spares_whole_applications), clients.evaluate());
-            report.is_progressing |=
-                health.is_some() && lasting.iter().any(|it| it.joined_ms == sample.date);
-            report.gates.extend(
-                delivery
-                    .into_iter()
-                    .chain(health)
-                    .map(|it| it.about(describe(application, config, sample))),
-            );
-            report
-                .interrupted
-                .extend(step.baking_ms.into_iter().flat_map(|at| clients.interruptions(at)));
-            if let missing @ 1.. = clients.missing_canaries()
-                && !input.is_node_stopped
-            {
-                let candidates = lasting
-                    .iter()
-                    .filter(|it| !it.is_selected && it.missing_for == 0 && has_started(it));
-                let added = canary::choose(
-                    step.rule.id(),
-                    sample,
-                    candidates.map(|it| &it.client),
-                    missing,
-                );
+            let delivery = delivery::evaluate(&clients, step.spares_whole_applications);
+            let health = clients.evaluate();
+            // An application that has a finding and has just gained a client may be recovering.
+            let has_new_client = lasting.iter().any(|it| it.joined_ms == sample.date);
+            report.is_progressing |= health.is_some() && has_new_client;
+            for finding in delivery.into_iter().chain(health) {
+                report.gates.push(finding.about(describe(application, config, sample)));
+            }
+            if let Some(baking_ms) = step.baking_ms {
+                report.interrupted.extend(clients.interruptions(baking_ms));
+            }
+            // The canaries of a stopped node are likely to return.
+            let missing = clients.missing_canaries();
+            if missing > 0 && !input.is_node_stopped {
+                let candidates = lasting.iter().filter(|it| roles.can_become_canary(it));
+                let candidates = candidates.map(|it| &it.client);
+                let added = canary::choose(step.rule.id(), sample, candidates, missing);
                 report.refill.extend(added.into_iter().map(str::to_owned));
             }
         }
@@ -246,7 +201,7 @@ impl ClientsGate {
         let lost: BTreeSet<_> = findings.iter().flat_map(|it| it.lost_addresses.clone()).collect();
         let verdict = match findings.into_iter().rev().max_by_key(GateResult::severity) {
             Some(worst) if worst.status == GateStatus::Fail || worst.hold => worst,
-            _ if self.node_stopped_for < GRACE => result(
+            _ if self.node_stopped_for < RECONNECT_SAMPLES => result(
                 GateCode::NodesChanged,
                 "A node stopped. Waiting for its clients to reconnect.",
             ),
@@ -302,8 +257,8 @@ fn check_starts(
             starts.failed.len()
         );
         // Wait first, because the crash of a running client fails the gate instead.
-        let hold =
-            is_repeated && starts.failed.iter().any(|it| it.connected_ms < Some(sample.ago(GRACE)));
+        let hold = is_repeated
+            && starts.failed.iter().any(|it| it.connected_ms < Some(sample.ago(RECONNECT_SAMPLES)));
         return Some(GateResult {
             hold,
             lost_addresses: addresses(&starts.failed),

@@ -15,7 +15,7 @@ use crate::domain::clients::config_client::{ClientEnd, ConfigClient, EndKind, He
 /// A client has stopped once it is missing from this many samples in a row.
 const STOPPED_AT: u64 = 3;
 /// The number of samples in which a client may reconnect after Quorate has disconnected it.
-pub(super) const GRACE: u64 = 6;
+pub(super) const RECONNECT_SAMPLES: u64 = 6;
 /// The number of sample intervals before the rollout in which crashes count as ongoing.
 const ONGOING: u64 = 60;
 /// Maximum number of stopped clients that are remembered, beyond the number of the others.
@@ -43,7 +43,7 @@ pub(super) struct WatchedClient {
 }
 
 impl WatchedClient {
-    const fn new(client: ConfigClient, joined_ms: u64) -> Self {
+    pub(super) const fn new(client: ConfigClient, joined_ms: u64) -> Self {
         Self {
             client,
             joined_ms,
@@ -55,6 +55,11 @@ impl WatchedClient {
             is_moving: false,
             is_reported: false,
         }
+    }
+
+    /// Returns whether it is a listener that is not known to have stopped.
+    pub(super) const fn is_listening(&self) -> bool {
+        !self.is_stopped && self.client.has_listened
     }
 
     /// Returns whether a report is about this run. Long polls have no ID.
@@ -135,7 +140,7 @@ impl ConfigRoster {
     ) -> Self {
         let mut roster = Self::default();
         // If this leader has missed much of the step, an absent client can have left at any time.
-        let is_late = input.previous_ms < input.sample.ago(2 * GRACE);
+        let is_late = input.previous_ms < input.sample.ago(2 * RECONNECT_SAMPLES);
         for (address, group) in cohort {
             let client = ConfigClient {
                 identity: ClientIdentity::new(address, "", "", ""),
@@ -276,7 +281,8 @@ fn settle(run: &mut WatchedClient, input: RosterInput<'_>) {
             .end
             .get_or_insert(ClientEnd { kind: EndKind::Unknown, time_ms: previous_ms });
         run.is_moving |= input.is_node_stopped && end.kind == EndKind::Unknown;
-        run.is_stopped = run.missing_for >= if run.is_moving { GRACE } else { STOPPED_AT };
+        run.is_stopped =
+            run.missing_for >= if run.is_moving { RECONNECT_SAMPLES } else { STOPPED_AT };
     }
 }
 

@@ -71,7 +71,7 @@ fn is_exit(run: &WatchedClient) -> bool {
 impl<'a> ApplicationClients<'a> {
     /// Iterates over the listeners that are not known to have stopped.
     pub(super) fn listening(&self) -> impl Iterator<Item = &'a WatchedClient> {
-        self.all.iter().copied().filter(|it| !it.is_stopped && it.client.has_listened)
+        self.all.iter().copied().filter(|it| it.is_listening())
     }
 
     pub(super) fn cohort(&self) -> usize {

@@ -20,6 +20,8 @@ mod layers;
 mod portability;
 #[path = "tidy/server_library.rs"]
 mod server_library;
+#[path = "tidy/statements.rs"]
+mod statements;
 #[path = "tidy/tiers.rs"]
 mod tiers;
 

@@ -28,7 +28,8 @@ pub fn canonical(text: &str) -> Cow<'_, str> {
 /// Returns whether a comma-separated list has an address, in any spelling.
 #[must_use]
 pub fn is_listed(list: &str, address: &str) -> bool {
-    let (ip, address) = (parse(address), canonical(address));
+    let ip = parse(address);
+    let address = canonical(address);
     let mut items = list.split(',').map(str::trim).filter(|item| !item.is_empty());
     items.any(|item| {
         item == address || ip.is_some() && item.contains([':', '[']) && parse(item) == ip

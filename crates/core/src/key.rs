@@ -67,7 +67,8 @@ impl InvalidKey {
 /// For each byte, whether it is an ASCII character that a key may contain.
 #[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 const IS_PLAIN: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], 0_u8);
+    let mut table = [false; 256];
+    let mut byte = 0_u8;
     while byte.is_ascii() {
         table[byte as usize] =
             byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b':');
@@ -275,7 +276,8 @@ impl GroupKey {
         let mut ends =
             self.0.bytes().enumerate().filter(|(_, byte)| char::from(*byte) == SEPARATOR);
         let mut end = || ends.next().map_or(self.0.len(), |(at, _)| at);
-        let (first, second) = (end(), end());
+        let first = end();
+        let second = end();
         let part = |from, to| self.0.get(from..to).unwrap_or_default();
         [part(0, first), part(first + 1, second), part(second + 1, self.0.len())]
     }

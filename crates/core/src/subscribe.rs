@@ -220,8 +220,8 @@ mod tests {
     #[test]
     fn waiter_ids_are_reused_and_resolve_to_their_subscriber() {
         let subscribers = Subscribers::default();
-        let (one, other) =
-            (Arc::new(CountingSubscriber::default()), Arc::new(CountingSubscriber::default()));
+        let one = Arc::new(CountingSubscriber::default());
+        let other = Arc::new(CountingSubscriber::default());
         let id = subscribers.register(Arc::<CountingSubscriber>::clone(&one)).unwrap();
         subscribers.unregister(id);
         subscribers.unregister(id);

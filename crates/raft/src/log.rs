@@ -368,7 +368,8 @@ fn open_on(
         metrics.clone(),
     )
     .map_err(|e| LogError::io(dir, "start a thread for", e))?;
-    let (next_index, last) = (state.next_index(), state.last);
+    let next_index = state.next_index();
+    let last = state.last;
     let shared = Arc::new(SharedLog {
         queue: LogQueue::new(options.queue_bytes, metrics.clone(), &disk.host),
         state: Mutex::new(state),
@@ -425,7 +426,8 @@ fn first_segment(
     let preallocated = PreallocatedFile::create(disk, dir, 1, bytes.into(), || true)
         .and_then(|file| file.fill(disk, || true))
         .map_err(|e| LogError::io(dir, "create a segment in", e))?;
-    let (state, keys) = (SegmentState::default(), &shared.options.keys);
+    let state = SegmentState::default();
+    let keys = &shared.options.keys;
     let prepared = PreparedSegment::new(disk, dir, &preallocated, 0, &state, keys)?;
     let (segment, offset) = prepared.publish(disk, dir, &preallocated)?;
     shared.state.lock().add_segment(Arc::clone(&segment));

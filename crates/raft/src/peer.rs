@@ -283,8 +283,10 @@ impl PeerConnection {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
     {
-        let (stall_guard, inflight) = (StallGuard::default(), InflightAppends::default());
-        let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
+        let stall_guard = StallGuard::default();
+        let inflight = InflightAppends::default();
+        let peer_space = Arc::clone(&self.network.peer_space);
+        let target = self.target;
         let has_space = move || peer_space.get(target) != SpaceLevel::Exhausted;
         let control = Arc::clone(&self.network.control);
         let requests = inflight.track(stall_guard.watch(input, has_space));
@@ -294,7 +296,8 @@ impl PeerConnection {
             .unwrap_or_else(|_| Err(tonic::Status::unavailable("request timed out")))
             .map_err(|status| self.error(&status))?
             .into_inner();
-        let (peer_space, target) = (Arc::clone(&self.network.peer_space), self.target);
+        let peer_space = Arc::clone(&self.network.peer_space);
+        let target = self.target;
         let failures = &mut self.failures;
         let decoded = inflight.with_timeout(responses).map(move |response| match response {
             Ok(response) => {

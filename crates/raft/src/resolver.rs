@@ -186,7 +186,8 @@ impl ResolverState {
 impl HostEntry {
     fn record(&mut self, result: io::Result<Vec<SocketAddr>>, removal_delay: Duration) {
         let now = Instant::now();
-        (self.resolved_at, self.pending_since) = (Some(now), None);
+        self.resolved_at = Some(now);
+        self.pending_since = None;
         match result {
             Ok(found) => (self.addresses, self.removed_at, self.error) = (found, None, None),
             Err(error) => {

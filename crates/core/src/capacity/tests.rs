@@ -82,8 +82,8 @@ fn alarm_names_the_largest_namespaces_from_80_percent() {
 
 #[test]
 fn usage_that_was_not_admitted_leaves_the_reserves() {
-    let (capacity, mut guard) =
-        (SharedCapacity::new(320, Duration::ZERO), CapacityGuard::default());
+    let capacity = SharedCapacity::new(320, Duration::ZERO);
+    let mut guard = CapacityGuard::default();
     let [shop, pay] = ["shop", "pay"].map(Tenant::namespace);
     let mut usage = TenantUsage::from_iter([(shop.clone(), 320)]);
     assert!(guard.admit(capacity, &usage, &shop, 1));

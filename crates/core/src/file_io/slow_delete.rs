@@ -231,7 +231,8 @@ pub(crate) mod tests {
     fn open_or_hard_linked_file_is_not_truncated() {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = temp_dir.path();
-        let (read, linked) = (dir.join("read"), dir.join("linked"));
+        let read = dir.join("read");
+        let linked = dir.join("linked");
         create_sparse(&read, 2);
         create_sparse(&linked, 2);
         fs::hard_link(&linked, dir.join("backup")).unwrap();

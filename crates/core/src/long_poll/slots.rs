@@ -112,8 +112,12 @@ impl Slots {
         }
         slot.outcome = outcome;
         wakers.extend(slot.waker.take());
-        let (tick, prev, next) = (slot.tick, slot.prev, slot.next);
-        (slot.tick, slot.prev, slot.next) = (NEVER, NIL, NIL);
+        let tick = slot.tick;
+        let prev = slot.prev;
+        let next = slot.next;
+        slot.tick = NEVER;
+        slot.prev = NIL;
+        slot.next = NIL;
         self.disarm(tick, prev, next);
         true
     }

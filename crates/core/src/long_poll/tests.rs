@@ -289,13 +289,14 @@ fn first_result_wins_and_wakes_latest_waker() {
             let mut slots = Slots::new(10);
             let id = slots.open(ClientLabels::default()).expect("has capacity");
             slots.arm(id, 7);
-            let (moved_from, waiting) =
-                (Arc::new(WakeCounter::default()), Arc::new(WakeCounter::default()));
+            let moved_from = Arc::new(WakeCounter::default());
+            let waiting = Arc::new(WakeCounter::default());
             for counter in [&moved_from, &waiting] {
                 let waker = Waker::from(Arc::clone(counter));
                 assert!(slots.poll(id, &Context::from_waker(&waker)).0.is_none());
             }
-            let (want, mut wakers) = (format!("{first:?}"), Vec::new());
+            let want = format!("{first:?}");
+            let mut wakers = Vec::new();
             assert!(slots.complete(id, first, &mut wakers));
             assert!(!slots.complete(id, second, &mut wakers));
             slots.close(&mut wakers);

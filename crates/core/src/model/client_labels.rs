@@ -16,7 +16,8 @@ impl ClientLabels {
     /// blank.
     #[must_use]
     pub fn new(ip: &str, tag: &str) -> Self {
-        let (ip, tag) = (before_nul(ip), before_nul(tag).trim());
+        let ip = before_nul(ip);
+        let tag = before_nul(tag).trim();
         Self(if tag.is_empty() { Box::from(ip) } else { format!("{ip}\0{tag}").into_boxed_str() })
     }
 
@@ -28,7 +29,8 @@ impl ClientLabels {
         if app.is_empty() {
             return self;
         }
-        let (ip, tag) = (self.ip(), self.tag().unwrap_or_default());
+        let ip = self.ip();
+        let tag = self.tag().unwrap_or_default();
         Self(format!("{ip}\0{tag}\0{app}").into_boxed_str())
     }
 
@@ -36,7 +38,8 @@ impl ClientLabels {
     /// its setup request. Call it after [`Self::with_app`].
     #[must_use]
     pub fn with_connection(self, version: &str, labels: &[(String, String)]) -> Self {
-        let (tag, app) = (self.tag().unwrap_or_default(), self.app().unwrap_or_default());
+        let tag = self.tag().unwrap_or_default();
+        let app = self.app().unwrap_or_default();
         let mut fields = vec![self.ip(), tag, app, before_nul(version)];
         for (name, value) in labels {
             if let Some(name) = name.strip_prefix(CUSTOM_PREFIX) {

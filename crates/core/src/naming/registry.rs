@@ -212,7 +212,8 @@ impl RegistryState {
     /// Records that the view of a service changed.
     fn touch(&mut self, key: &ServiceKey) {
         self.changes += 1;
-        let (changed, now_ms) = (self.changes, self.now_us() / 1000);
+        let changed = self.changes;
+        let now_ms = self.now_us() / 1000;
         match self.services.get_mut(key) {
             Some(service) => service.mark_changed(changed, now_ms),
             None => {
@@ -249,7 +250,8 @@ impl RegistryState {
         let version = set.next_version();
         let service =
             self.services.get_key_value(service).map_or(service, |(existing, _)| existing);
-        let (service, client) = (service.clone(), client.clone());
+        let service = service.clone();
+        let client = client.clone();
         let trail = match &data {
             RecordData::Live(instances) if client.uses_heartbeats() => {
                 Some(self.schedule_expiry(&service, &client, instances, version, now))
@@ -266,12 +268,14 @@ impl RegistryState {
     /// client and service, if any.
     fn put(&mut self, id: SetId, state: RecordState) -> Option<Arc<Registration>> {
         let record = &state.record;
-        let (local_set, now_ms) = (self.local_set, self.now_us() / 1000);
+        let local_set = self.local_set;
+        let now_ms = self.now_us() / 1000;
         let set = self.sets.get_mut(&id)?;
         set.insert(record);
         let is_tombstone =
             matches!(&record.data, RecordData::Tombstone(addresses) if !addresses.is_empty());
-        let (service, record_key) = (record.service.clone(), (record.client.clone(), id));
+        let service = record.service.clone();
+        let record_key = (record.client.clone(), id);
         self.changes += 1;
         let existing = self.services.entry(service.clone()).or_insert_with(|| ServiceRecords {
             list_time: self.absent_list_times.get(&service),
@@ -285,7 +289,8 @@ impl RegistryState {
             existing.records.get(&(record_key.0.clone(), local_set))
         };
         let local_record = local_record.map(|local_record| Arc::clone(&local_record.record));
-        let (is_serving, mut suspicion) = (record.data.is_serving(), Suspicion::Changed);
+        let is_serving = record.data.is_serving();
+        let mut suspicion = Suspicion::Changed;
         self.budget.add(record, existing.records.len());
         if let Some(before) = existing.records.insert(record_key, state) {
             set.remove(before.record.version);
@@ -389,8 +394,8 @@ impl Registry {
             |state: &RegistryState| state.sets.get(&local_set).map_or(0, NodeRecords::version);
         let before = version(&state);
         let result = change(&mut state);
-        let (is_dirty, is_own) =
-            (state.dirty != ChangedServices::default(), version(&state) != before);
+        let is_dirty = state.dirty != ChangedServices::default();
+        let is_own = version(&state) != before;
         drop(state);
         if is_dirty {
             self.changed_notify.notify_one();

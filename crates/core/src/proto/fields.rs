@@ -111,7 +111,8 @@ pub(crate) fn encode_to_vec(fields: &[WireField<'_>]) -> Vec<u8> {
 /// Splits a message into its fields. Returns `None` if it is malformed, if a field is repeated or
 /// out of order, or if a field number exceeds `N`.
 pub(crate) fn split<const N: usize>(mut message: &[u8]) -> Option<[WireField<'_>; N]> {
-    let (mut fields, mut previous) = ([WireField::Absent; N], 0);
+    let mut fields = [WireField::Absent; N];
+    let mut previous = 0;
     while let Some(&key) = message.split_off_first() {
         let number = usize::from(key >> 3);
         if number <= previous {

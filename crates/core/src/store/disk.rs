@@ -348,7 +348,8 @@ impl DiskStore {
     /// Returns the backlog of queued batches and merged changes.
     #[must_use]
     pub fn backlog(&self) -> Backlog {
-        let (queued, merged) = (self.shared.queue.backlog(), *self.shared.merged.lock());
+        let queued = self.shared.queue.backlog();
+        let merged = *self.shared.merged.lock();
         Backlog {
             batches: queued.batches,
             entries: queued.entries + merged.entries,

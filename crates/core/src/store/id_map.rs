@@ -128,16 +128,19 @@ mod tests {
         fn map_and_its_clones_match_a_btree(
             steps in prop::collection::vec((id(), any::<Option<u16>>(), id()), 0..400),
         ) {
-            let (mut map, mut model) = (IdMap::default(), BTreeMap::new());
+            let mut map = IdMap::default();
+            let mut model = BTreeMap::new();
             for (id, value, probe) in steps {
-                let (old_map, old_model) = (map.clone(), model.clone());
+                let old_map = map.clone();
+                let old_model = model.clone();
                 match value {
                     Some(value) => prop_assert_eq!(map.insert(id, value), model.insert(id, value)),
                     None => prop_assert_eq!(map.remove(id), model.remove(&id)),
                 }
                 prop_assert!(old_map.values().eq(old_model.values()));
                 prop_assert_eq!((map.len(), map.get(probe)), (model.len(), model.get(&probe)));
-                let (before, from) = (model.range(..probe).rev(), model.range(probe..));
+                let before = model.range(..probe).rev();
+                let from = model.range(probe..);
                 prop_assert!(map.values_before(probe).rev().eq(before.map(|(_, value)| value)));
                 prop_assert!(map.values_from(probe).eq(from.map(|(_, value)| value)));
             }

@@ -178,8 +178,8 @@ impl State {
         KeyBounds { after, before }: KeyBounds<'_>,
         within: Option<&NamespaceId>,
     ) -> impl DoubleEndedIterator<Item = (&'a GroupKey, &'a ConfigEntry)> + use<'a> {
-        let (first, end) =
-            (within.map(GroupKey::namespace_start), within.map(GroupKey::namespace_end));
+        let first = within.map(GroupKey::namespace_start);
+        let end = within.map(GroupKey::namespace_end);
         let from = after.into_iter().chain(&first).max();
         let to = before.into_iter().chain(&end).min();
         let bound = |key: Option<&GroupKey>| {

@@ -280,7 +280,8 @@ fn publish_without_type_keeps_stored_type() {
     let mut state = State::default();
     let mut publish = |revision, content_type, keeps_type| {
         let Command::Publish(mut publish) = publish(1, "{}", None) else { unreachable!() };
-        (publish.content_type, publish.metadata.keeps_type) = (content_type, keeps_type);
+        publish.content_type = content_type;
+        publish.metadata.keeps_type = keeps_type;
         let command = Command::Publish(publish);
         assert_eq!(command.level(), if keeps_type { 7 } else { 1 });
         let encoded =

@@ -156,7 +156,8 @@ impl NotifyQueue {
         waiters: &impl Waiters,
     ) {
         let _one_at_a_time = self.dispatch_lock.lock().await;
-        let (mut keys, mut wakers) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut wakers = Vec::new();
         while !self.closed.load(Ordering::SeqCst) {
             self.index.wakeup.notified().await;
             let round = self.rounds_started.fetch_add(1, Ordering::SeqCst) + 1;

@@ -104,7 +104,8 @@ fn index_and_queue() -> (Arc<WatchIndex>, NotifyQueue) {
 fn dispatch_notifies_only_listeners_with_different_md5() {
     let (index, queue) = index_and_queue();
     let now = Instant::now();
-    let (old, new) = (ClientMd5::Digest(md5("old")), ClientMd5::Digest(md5("new")));
+    let old = ClientMd5::Digest(md5("old"));
+    let new = ClientMd5::Digest(md5("new"));
     let client_md5s = [old, new, ClientMd5::Empty, ClientMd5::Other, old];
     let ids: Vec<_> = (0_u8..)
         .zip(client_md5s)

@@ -106,7 +106,8 @@ impl BackupDir {
         at: LogId,
         state_hash: [u8; 16],
     ) -> io::Result<OpenBackup> {
-        let (snapshots, host) = (Arc::clone(&self.snapshots), host.clone());
+        let snapshots = Arc::clone(&self.snapshots);
+        let host = host.clone();
         let open = move || {
             let found = snapshots.files()?.into_iter().find(|(id, _)| *id == at);
             let (_, path) =

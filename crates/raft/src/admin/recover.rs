@@ -97,7 +97,8 @@ impl Survivor {
 
     /// Gives the files that root has created to the user as which the node runs.
     fn keep_owner(&self) -> io::Result<()> {
-        let (dir, aside) = (&self.data_dir, self.set_aside_dir());
+        let dir = &self.data_dir;
+        let aside = self.set_aside_dir();
         // A substitute for the identity belongs to root too, so the old data must tell the owner.
         let old = [
             dir.join(RECOVERY_MARKER),

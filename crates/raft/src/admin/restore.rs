@@ -290,7 +290,8 @@ async fn build(
     // Never use the ID 0, which means "none" in JSON and in the peer protocol.
     let random_id =
         || Host::default().random().map(|id| id.max(1)).map_err(io_error("generate a random ID"));
-    let (node_id, cluster_id) = (random_id()?, random_id()?);
+    let node_id = random_id()?;
+    let cluster_id = random_id()?;
     // Leave the member's addresses empty. The node gets them from its settings at startup.
     let nodes = BTreeMap::from([(node_id, Member::default())]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], nodes)
@@ -438,7 +439,8 @@ mod tests {
     #[tokio::test]
     async fn restore_rejects_bump_beyond_exact_json_integers() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (backup, dir) = (backup(temp_dir.path()), temp_dir.path().join("data"));
+        let backup = backup(temp_dir.path());
+        let dir = temp_dir.path().join("data");
         for amount in [MAX_RAISED_REVISION - 7, u64::MAX] {
             let rejected = restore(&backup, &dir, &options(RevisionBump::By(amount))).await;
             assert!(matches!(rejected, Err(RestoreError::RevisionTooHigh { .. })), "{rejected:?}");
@@ -449,7 +451,8 @@ mod tests {
     #[tokio::test]
     async fn interrupted_restore_blocks_start_until_repeated() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (backup, dir) = (backup(temp_dir.path()), temp_dir.path().join("data"));
+        let backup = backup(temp_dir.path());
+        let dir = temp_dir.path().join("data");
         fs::create_dir(&dir).unwrap();
         Identity::begin_restoring(&dir).unwrap();
         let result = Identity::open(&dir);

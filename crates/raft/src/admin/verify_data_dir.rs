@@ -110,7 +110,8 @@ fn identity(data_dir: &Path, findings: &mut Findings) -> Option<NodeId> {
         Ok(Some(identity)) => {
             let cluster = identity.cluster_id();
             let cluster = cluster.map_or("none".to_owned(), |id| format!("{id:016x}"));
-            let (node, starts) = (identity.node_id(), identity.starts());
+            let node = identity.node_id();
+            let starts = identity.starts();
             findings.intact.push(format!(
                 "identity: node {node:016x} of cluster {cluster}, started {starts} times"
             ));

@@ -129,7 +129,8 @@ impl Inventory {
                 .or_else(|| history_file_key(&start));
             // A snapshot with a corrupt header may still contain plaintext.
             if key.is_some() || *role == FileRole::Snapshot {
-                let (path, role) = (path.to_owned(), role.clone());
+                let path = path.to_owned();
+                let role = role.clone();
                 self.files.push(StoredFile { path, role, key: key.flatten() });
             }
         }

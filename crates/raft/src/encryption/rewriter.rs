@@ -130,8 +130,10 @@ impl Rewriter {
             return;
         }
         if target != self.progress.target {
-            (self.target_since, self.next_step) = (Instant::now(), Instant::now());
-            (self.verified, self.has_rebuilt) = (None, false);
+            self.target_since = Instant::now();
+            self.next_step = Instant::now();
+            self.verified = None;
+            self.has_rebuilt = false;
             self.progress =
                 RewriteProgress { target, phase: RewritePhase::Waiting, ..self.progress.clone() };
         }
@@ -238,7 +240,8 @@ impl Rewriter {
             return Err(io::Error::other(message));
         }
         let has_stale = |role: FileRole| stale.iter().any(|file| file.role == role);
-        let (has_store, has_partial) = (has_stale(FileRole::Store), has_stale(FileRole::Partial));
+        let has_store = has_stale(FileRole::Store);
+        let has_partial = has_stale(FileRole::Partial);
         let through = self.log.last_index_with_other_key(key);
         // Cover the store too, so that it is deleted only after a snapshot proved to be readable.
         let needs_snapshot = through.is_some() || has_stale(FileRole::Snapshot) || has_store;
@@ -253,7 +256,8 @@ impl Rewriter {
                 self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
             }
         }
-        let (snapshots, verified) = (Arc::clone(&self.replica.snapshots), self.verified);
+        let snapshots = Arc::clone(&self.replica.snapshots);
+        let verified = self.verified;
         let receiver = Arc::clone(&self.parts.receiver);
         let delete = move || -> io::Result<()> {
             let snapshots = snapshots.files()?;
@@ -294,7 +298,8 @@ impl Rewriter {
             return Ok(false);
         }
         self.parts.snapshotter.take_snapshot().await?;
-        let (snapshots, host) = (Arc::clone(&self.replica.snapshots), self.tasks.host().clone());
+        let snapshots = Arc::clone(&self.replica.snapshots);
+        let host = self.tasks.host().clone();
         let verify = move || {
             let current = snapshots.current();
             let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;

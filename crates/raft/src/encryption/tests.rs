@@ -214,7 +214,8 @@ fn copied_snapshot_blocks_are_encrypted_with_active_key() {
 #[test]
 fn encrypted_snapshot_needs_its_key_and_rejects_changes_with_valid_checksums() {
     let temp_dir = tempfile::tempdir().unwrap();
-    let (path, keys) = (temp_dir.path().join("a.snap"), keyring().keys());
+    let path = temp_dir.path().join("a.snap");
+    let keys = keyring().keys();
     let (state, value) = encrypted_state();
     assert!(snapshot::write(&state, 1, &path, |_| Ok(())).is_err(), "never write plaintext");
     let info = snapshot::write_with_keys(&state, 1, &path, &keys, |_| Ok(())).unwrap();

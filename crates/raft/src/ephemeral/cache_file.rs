@@ -165,7 +165,8 @@ fn read_cache(
     now: Instant,
     now_ms: u64,
 ) -> io::Result<bool> {
-    let (mut file, mut first_line) = (File::open(path)?, [0; HEADER_BYTES]);
+    let mut file = File::open(path)?;
+    let mut first_line = [0; HEADER_BYTES];
     file.read_exact(&mut first_line)?;
     if header(&file)?.as_bytes() != first_line {
         return Err(io::Error::other("checksum mismatch"));
@@ -197,7 +198,8 @@ mod tests {
     #[test]
     fn cache_file_round_trips_and_detects_corruption() {
         let registry = |epoch| Registry::new(1, epoch, WallClock::new(|| 1000));
-        let (before, service) = (registry(1), ServiceKey::new("public", "G", "s").unwrap());
+        let before = registry(1);
+        let service = ServiceKey::new("public", "G", "s").unwrap();
         let instance = Instance {
             ip: "1.1.1.1".into(),
             port: 80,
@@ -210,7 +212,8 @@ mod tests {
         };
         let client = ClientId::for_address("1.1.1.1", 80);
         before.register(&service, &client, [instance].into(), Instant::now());
-        let (directory, after) = (tempfile::tempdir().unwrap(), registry(2));
+        let directory = tempfile::tempdir().unwrap();
+        let after = registry(2);
         let path = directory.path().join(FILE_NAME);
         let after = Arc::new(after);
         let grace = InstanceGrace::new(Arc::clone(&after), 50);

@@ -105,8 +105,10 @@ impl SyncRoutes {
     }
 
     fn alarm(&self, to: NodeId, relay: NodeId) -> Option<Alarm> {
-        let (members, from) = (self.peers.membership(), &self.peers.local.member);
-        let (to, relay) = (members.get_node(&to)?, members.get_node(&relay)?);
+        let members = self.peers.membership();
+        let from = &self.peers.local.member;
+        let to = members.get_node(&to)?;
+        let relay = members.get_node(&relay)?;
         let condition = format!(
             "broken link: {from} cannot reach {to}, although {relay} can. Instances are relayed, \
              but the failure of another node can stop writes"

@@ -176,13 +176,15 @@ impl InstanceSync {
 
     /// Runs a sync task for each peer and expires instances, until the node stops.
     pub(crate) async fn run(self: Arc<Self>, availability: impl Fn() -> Availability) {
-        let (started, mut ready_since) = (Instant::now(), None);
+        let started = Instant::now();
+        let mut ready_since = None;
         let mut sync_tasks: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
         loop {
             let is_synced = self.is_synced.load(Ordering::Relaxed);
             let pause = if is_synced { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL };
             sleep(pause).await;
-            let (now, registry) = (Instant::now(), &self.registry);
+            let now = Instant::now();
+            let registry = &self.registry;
             let members: BTreeMap<NodeId, Member> =
                 self.peers.members().into_iter().map(|it| (it.id, it.member)).collect();
             sync_tasks.retain(|id, _| {
@@ -258,7 +260,8 @@ impl InstanceSync {
         if !self.is_settled() {
             return ClusterState::Unknown;
         }
-        let (membership, live) = (self.peers.membership(), self.live_nodes());
+        let membership = self.peers.membership();
+        let live = self.live_nodes();
         let reached = membership.voter_ids().filter(|id| live.contains(id)).count();
         let is_minority = reached <= membership.voter_ids().count() / 2;
         if is_minority {
@@ -315,13 +318,15 @@ impl InstanceSync {
     async fn sync_with_peer(&self, id: NodeId) {
         let registry = &self.registry;
         let mut last_response = Instant::now();
-        let (mut fetched_from, mut is_malformed) = (None, false);
+        let mut fetched_from = None;
+        let mut is_malformed = false;
         loop {
             let sent_at = Instant::now();
             match self.fetch_changes(id, &mut fetched_from).await {
                 Ok(delta) => {
                     self.timed_out.lock().remove(&id);
-                    (last_response, is_malformed) = (Instant::now(), false);
+                    last_response = Instant::now();
+                    is_malformed = false;
                     let is_complete = registry.apply_delta(delta, last_response);
                     if is_complete {
                         // Limit the request rate to a busy peer. An idle peer has already held the

@@ -64,7 +64,8 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let (simulation, task_id) = (Arc::clone(simulation), simulation.next_task_id());
+    let task_id = simulation.next_task_id();
+    let simulation = Arc::clone(simulation);
     let task = SimulatedTask { simulation: Arc::clone(&simulation), task_id, task: Box::pin(task) };
     let handle = tokio::runtime::Handle::current().spawn(task);
     simulation.register_task(handle.abort_handle());

@@ -54,10 +54,12 @@ impl HashMonitor {
     pub(crate) async fn run(self) {
         // The members whose hash has differed from this node's, and has not matched since.
         let mut differing = BTreeSet::new();
-        let (mut compared, mut compared_at) = (Vec::new(), Instant::now());
+        let mut compared = Vec::new();
+        let mut compared_at = Instant::now();
         while self.fence.divergence().is_none() {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let (mut others, reachable) = (self.peers.others(), self.handshakes.reachable());
+            let mut others = self.peers.others();
+            let reachable = self.handshakes.reachable();
             differing.retain(|id| others.iter().any(|it| it.id == *id));
             others.retain(|it| reachable.contains(&it.id));
             let processes: Vec<_> =
@@ -65,7 +67,8 @@ impl HashMonitor {
             if processes != compared || compared_at.elapsed() >= COMPARE_INTERVAL {
                 let current = self.replica.store.fingerprint();
                 if self.compare(&others, current.revision, current.hash, &mut differing).await {
-                    (compared, compared_at) = (processes, Instant::now());
+                    compared = processes;
+                    compared_at = Instant::now();
                 } else if let Some((revision, hash)) = self.replica.samples.latest() {
                     // A match at an earlier revision does not disprove a later mismatch.
                     let mut earlier = BTreeSet::new();
@@ -89,7 +92,8 @@ impl HashMonitor {
     ) -> bool {
         let fetch = |it| self.peers.fetch_fingerprint(it, revision);
         let replies = join_all(others.iter().map(fetch)).await;
-        let (mut results, mut opposing) = (0, Vec::new());
+        let mut results = 0;
+        let mut opposing = Vec::new();
         for (other, reply) in others.iter().zip(replies) {
             let Some(reply) = reply.ok().filter(|it| it.is_diverged || !it.hash.is_empty()) else {
                 continue;
@@ -123,7 +127,8 @@ impl HashMonitor {
         let leader = self.leadership.current().as_ref().map(|leader| leader.id);
         if leader.is_some() || differing.is_empty() {
             // A leader that is outvoted withdraws by itself, and its followers keep serving.
-            let (voters, reachable) = (self.peers.membership(), self.handshakes.reachable());
+            let voters = self.peers.membership();
+            let reachable = self.handshakes.reachable();
             let agrees = |id: &NodeId| {
                 *id == self.peers.id || reachable.contains(id) && !differing.contains(id)
             };

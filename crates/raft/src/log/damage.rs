@@ -117,7 +117,8 @@ pub(crate) fn describe_loss(
     if last >= record.last {
         return record.is_ahead_of(last, vote).then(|| "the latest vote is missing".to_owned());
     }
-    let (last, durable) = (describe_position(last), describe_position(record.last));
+    let last = describe_position(last);
+    let durable = describe_position(record.last);
     Some(format!(
         "entries are missing: the last entry is {last}, but the log had reached {durable}"
     ))
@@ -169,7 +170,8 @@ pub(crate) fn open_checked(
         }
         Ok(scanned) => open(scanned)?,
     };
-    let (last, vote) = (handle.last_log_id(), handle.vote());
+    let last = handle.last_log_id();
+    let vote = handle.vote();
     let loss = describe_loss(&record, last, vote);
     if let Some(loss) = loss.as_ref().filter(|_| record.has_peers) {
         tracing::warn!(why = %loss, "the Raft log is behind its watermark");

@@ -41,7 +41,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn election_gets_bounded_time_in_proportion_to_vote() {
         for (vote_ms, want_ms) in [(2, 4), (2000, 4000), (60_000, 5000)] {
-            let (mut latency, started) = (DiskLatency::default(), Instant::now());
+            let mut latency = DiskLatency::default();
+            let started = Instant::now();
             tokio::time::advance(Duration::from_millis(vote_ms)).await;
             latency.record_vote(started);
             assert_eq!((latency.election_ends.unwrap() - Instant::now()).as_millis(), want_ms);

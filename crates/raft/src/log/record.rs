@@ -190,7 +190,8 @@ impl<'a> PendingRecord<'a> {
     /// Creates the record of a vote.
     pub(super) fn vote(vote: &Vote) -> Self {
         let body = Payload::Borrowed(if vote.committed { SOME } else { NONE });
-        let (index, term) = (vote.leader_id.voted_for, vote.leader_id.term);
+        let index = vote.leader_id.voted_for;
+        let term = vote.leader_id.term;
         Self { kind: RecordKind::Vote, index, term, tag: None, body }
     }
 
@@ -215,7 +216,9 @@ impl<'a> PendingRecord<'a> {
 
     /// Returns this record with another payload.
     pub(super) fn with_payload(&self, payload: Vec<u8>) -> PendingRecord<'static> {
-        let (kind, index, term) = (self.kind, self.index, self.term);
+        let kind = self.kind;
+        let index = self.index;
+        let term = self.term;
         PendingRecord { kind, index, term, tag: None, body: Payload::Owned(payload) }
     }
 

@@ -169,7 +169,8 @@ impl Replayer {
                 segment.encryption.decrypt(sequence, &header, payload, &segment.path)?;
             let decoded = record::decode(&header, &plaintext).map_err(corrupt)?;
             if decoded == DecodedRecord::Unknown {
-                let (path, offset) = (segment.path.clone(), scan.end);
+                let path = segment.path.clone();
+                let offset = scan.end;
                 return Err(LogError::NewerRecord { path, offset });
             }
             scan.is_sealed = decoded == DecodedRecord::Seal;
@@ -336,7 +337,8 @@ fn proves_corruption(
         return Ok(false);
     }
     let Some(header) = RecordHeader::parse(header) else { return Ok(false) };
-    let (synced, body) = (u64::from(header.synced), at + RECORD_HEADER_BYTES as u64);
+    let synced = u64::from(header.synced);
+    let body = at + RECORD_HEADER_BYTES as u64;
     if synced <= invalid_offset || synced > at || body + u64::from(header.len) > file_end {
         return Ok(false);
     }

@@ -353,7 +353,8 @@ impl SegmentEntries {
             let past = usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
             past.min(self.locations.len())
         };
-        let (start, end) = (within(range.start), within(range.end));
+        let start = within(range.start);
+        let end = within(range.end);
         let first = self.first + start as u64;
         (first..).zip(self.locations.range(start..end.max(start)).copied())
     }

@@ -99,7 +99,8 @@ impl WatermarkRecord {
     /// Starts a repair, or raises the floor of the repair in progress.
     pub(crate) fn raise_floor(&mut self, floor: RepairFloor) {
         let before = self.floor.unwrap_or(floor);
-        let (last, is_exact) = (before.last.max(floor.last), before.is_exact && floor.is_exact);
+        let last = before.last.max(floor.last);
+        let is_exact = before.is_exact && floor.is_exact;
         self.floor = Some(RepairFloor { last, is_exact });
     }
 

@@ -212,7 +212,8 @@ impl LogWriter {
                 self.segment_state.purged = self.segment_state.purged.max(Some(upto));
                 if self.next_index <= upto.index {
                     // An installed snapshot extends the log, so the watermark must follow.
-                    (self.last, self.batch.needs_sync) = (Some(upto), true);
+                    self.last = Some(upto);
+                    self.batch.needs_sync = true;
                 }
                 self.next_index = self.next_index.max(upto.index + 1);
                 self.batch.changes.push(Placement::Purge(upto.index));
@@ -245,7 +246,8 @@ impl LogWriter {
             self.roll().await?;
         }
         let offset = self.offset + self.batch.buffer.len() as u64;
-        let (offset, synced) = (self.offset_to_u32(offset)?, self.offset_to_u32(self.synced)?);
+        let offset = self.offset_to_u32(offset)?;
+        let synced = self.offset_to_u32(self.synced)?;
         let encrypted = self.segment.encryption.encrypt(self.segment.header.sequence, record);
         let encrypted = encrypted.map_err(|e| self.io_error("encrypt a record for", e))?;
         let stored = encrypted.as_ref().unwrap_or(record);

@@ -149,7 +149,8 @@ impl MemberMonitor {
             is_leaderless && latency.is_none() && self.fence.divergence().is_none();
         self.alarms.set(AlarmKind::Latency, latency, LATENCY_ALARM_DELAY);
         let alarm = is_unexplained.then(|| {
-            let (mut addresses, mut reused) = (Vec::new(), Vec::new());
+            let mut addresses = Vec::new();
+            let mut reused = Vec::new();
             for ClusterMember { id, member, .. } in unreachable.clone().filter(|it| it.is_voter) {
                 let address = self.peers.address_of(*id, &member.peer);
                 let status = self.peer_statuses.get(&address);

@@ -102,7 +102,8 @@ impl Bootstrapper {
             if last_logged.as_ref() != Some(&step) {
                 log_step(&step);
             }
-            let (mut rejected, mut leaderless) = (None, None);
+            let mut rejected = None;
+            let mut leaderless = None;
             match &step {
                 BootstrapStep::Bootstrap(members) => {
                     if let Err(error) = self.bootstrap(members.clone()).await {

@@ -187,7 +187,8 @@ impl Leadership {
             let is_acknowledged = acknowledged.borrow_watched().last_quorum_acked.is_some();
             self.update_last_acknowledged();
             let contact_term = *highest_term.borrow_and_update();
-            let (mut recheck_after, mut is_lost) = (None, false);
+            let mut recheck_after = None;
+            let mut is_lost = false;
             let now = {
                 let metrics = metrics.borrow_and_update();
                 if metrics.state == ServerState::Leader && !is_acknowledged {
@@ -201,7 +202,8 @@ impl Leadership {
                         let remaining = loss_timeout
                             .checked_sub(contact.elapsed())
                             .filter(|remaining| !remaining.is_zero());
-                        (recheck_after, is_lost) = (remaining, remaining.is_none());
+                        recheck_after = remaining;
+                        is_lost = remaining.is_none();
                         contact_term == term && !is_lost
                     }
                     ServerState::Candidate | ServerState::Shutdown => false,

@@ -136,7 +136,8 @@ impl Handshaker {
             Some(leader) if leader.id == reply.node_id => (ClockSource::Own, leader.term),
             _ => (ClockSource::Peer, reply.term_starts.last().map_or(0, |id| id.term)),
         };
-        let (monotonic_us, applied) = (clocks.steady_us, Revision(clocks.applied()));
+        let monotonic_us = clocks.steady_us;
+        let applied = Revision(clocks.applied());
         clock.observe_monotonic(
             ClockReading { monotonic_us, applied, source, term },
             sent.elapsed(),
@@ -147,7 +148,8 @@ impl Handshaker {
         let leader_term = self.leadership.term().filter(|_| self.leadership.has_majority());
         let (date_ms, ClockReading { monotonic_us: steady_us, applied, source, term }) =
             self.replica.clock.read(leader_term);
-        let (applied, source) = (Some(applied.0), Some(source.into()));
+        let applied = Some(applied.0);
+        let source = Some(source.into());
         generated::Clocks { date_ms, steady_us, applied, source, term }
     }
 

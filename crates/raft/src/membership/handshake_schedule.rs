@@ -81,7 +81,8 @@ impl MemberProber {
         // Wait until Raft has loaded the membership, so that the first round includes every member.
         self.tasks.run_until_stopped(self.peers.is_initialized()).await;
         let mut in_flight = FuturesUnordered::new();
-        let (mut pending, mut results) = (BTreeSet::<String>::new(), BTreeMap::new());
+        let mut pending = BTreeSet::<String>::new();
+        let mut results = BTreeMap::new();
         let mut last_round = Instant::now();
         let mut requested = Some(last_round);
         let mut probed = self.peers.stored_membership();
@@ -105,7 +106,8 @@ impl MemberProber {
                     requested = Some(Instant::now() + EARLY_HELLO_DELAY);
                 }
                 () = sleep_until(next_round) => {
-                    (last_round, requested) = (Instant::now(), None);
+                    last_round = Instant::now();
+                    requested = None;
                     probed = self.peers.stored_membership();
                     let addresses = self.start_probe_round();
                     results.retain(|address, _| addresses.contains::<String>(address));
@@ -160,7 +162,8 @@ impl MemberProber {
     /// Updates the set of reachable members and the alarms about rejected members, from the last
     /// handshake result of each address.
     fn publish_probes(&self, results: &BTreeMap<String, HelloOutcome>) {
-        let (mut reachable, mut rejected) = (BTreeSet::new(), BTreeMap::new());
+        let mut reachable = BTreeSet::new();
+        let mut rejected = BTreeMap::new();
         for result in results.values() {
             match result {
                 HelloOutcome::Admitted(id) => {

@@ -206,7 +206,8 @@ mod tests {
         is_responsive: Option<bool>,
         index: LogIndex,
     ) -> VoterStatus {
-        let (since_last_ack, matching) = (Duration::from_millis(id), Some(log_id(3, index)));
+        let since_last_ack = Duration::from_millis(id);
+        let matching = Some(log_id(3, index));
         VoterStatus { id, space, is_responsive, since_last_ack, has_handshake: id != 9, matching }
     }
 
@@ -265,11 +266,9 @@ mod tests {
             let others: Vec<_> = states.iter().map(|it| voter(1, it.0, it.1, 1)).collect();
             lacks_quorum_for_space(&others)
         };
-        let (full, available, unreachable) = (
-            (SpaceLevel::Exhausted, RESPONSIVE),
-            (SpaceLevel::Enough, RESPONSIVE),
-            (SpaceLevel::Enough, UNREACHABLE),
-        );
+        let full = (SpaceLevel::Exhausted, RESPONSIVE);
+        let available = (SpaceLevel::Enough, RESPONSIVE);
+        let unreachable = (SpaceLevel::Enough, UNREACHABLE);
         let unknown = (SpaceLevel::Enough, None);
         assert!(
             !lacks_quorum(&[full, available])

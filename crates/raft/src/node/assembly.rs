@@ -131,13 +131,14 @@ impl NodeState {
         };
         cluster_tasks.conflicts.await_peers().await;
 
-        let (tasks, transfers) = (context.tasks.on(raft_runtime), &network.snapshot_transfers);
+        let tasks = context.tasks.on(raft_runtime);
+        let transfers = &network.snapshot_transfers;
         let maintenance = Maintenance::new(&context, &snapshotter, transfers, &receiver, settings);
         tasks.essential("log compaction", maintenance.run());
         let reconciler = Reconciler::new(&context, &handshaker, &changer, &proposer, settings);
         tasks.restartable("membership reconciliation", Arc::new(reconciler), Reconciler::run);
-        let (trimmer, retention) =
-            (HistoryTrimmer::new(&context, &proposer, &readiness), settings.history);
+        let trimmer = HistoryTrimmer::new(&context, &proposer, &readiness);
+        let retention = settings.history;
         tasks.restartable("history retention", trimmer, move |it| it.run(retention));
         tasks.restartable(
             "snapshot check",
@@ -161,7 +162,8 @@ impl NodeState {
         let rotator = Arc::new(KeyRotator::new(&context, &handshaker, &proposer));
         // A simulation without keys omits this task, so that its seeds keep their runs.
         if !settings.host.is_simulated() || settings.keyring.first_key().is_some() {
-            let (rotator, snapshotter) = (Arc::clone(&rotator), Arc::clone(&snapshotter));
+            let rotator = Arc::clone(&rotator);
+            let snapshotter = Arc::clone(&snapshotter);
             let parts =
                 RewriterParts { rotator, snapshotter, transfers: Arc::clone(transfers), receiver };
             let state = (context.clone(), parts, settings.data_dir.clone());
@@ -195,11 +197,13 @@ impl NodeState {
     /// Runs change notifications, long-poll deadlines and instance sync on the runtime of the API
     /// handlers, whose tasks they wake.
     fn spawn_notifications(&self, runtime: &Handle, peers: Arc<PeerView>) {
-        let (tasks, replica) = (self.context.tasks.on(runtime), Arc::clone(&self.context.replica));
+        let tasks = self.context.tasks.on(runtime);
+        let replica = Arc::clone(&self.context.replica);
         tasks.essential("notifications", Arc::clone(&self.notifications).dispatch(replica));
         let polls = Arc::clone(self.notifications.polls());
         tasks.essential("long-poll deadlines", async move { polls.run_deadlines().await });
-        let (instances, readiness) = (Arc::clone(&self.instances), Arc::clone(&self.readiness));
+        let instances = Arc::clone(&self.instances);
+        let readiness = Arc::clone(&self.readiness);
         let availability = move || peers.availability(&readiness);
         tasks.restartable("instance expiry", Arc::clone(&instances), move |it| {
             it.run(availability.clone())
@@ -223,7 +227,8 @@ pub(super) struct ClusterTasks {
 
 impl ClusterTasks {
     pub(super) fn spawn(self, context: &NodeContext, runtime: &Handle) {
-        let (tasks, leadership) = (context.tasks.on(runtime), Arc::clone(&context.leadership));
+        let tasks = context.tasks.on(runtime);
+        let leadership = Arc::clone(&context.leadership);
         tasks.essential("leader tracking", leadership.track(Arc::clone(&context.tasks)));
         tasks.essential("heartbeats", self.heartbeats.run());
         tasks.restartable("latency probes", Arc::new(self.latency), LatencyProber::run);

@@ -166,7 +166,8 @@ impl Maintenance {
         } else if !is_due {
             return;
         }
-        (self.appended_at_last_snapshot, self.backlog) = (appended, CompactionBacklog::default());
+        self.appended_at_last_snapshot = appended;
+        self.backlog = CompactionBacklog::default();
         self.last_attempt = Instant::now();
         if let Err(error) = self.snapshotter.take_snapshot().await {
             tracing::error!(%error, "failed to build a snapshot; keeping the previous one");

@@ -175,7 +175,8 @@ mod tests {
     #[test]
     fn set_aside_resumes_on_mount_point_and_leaves_operator_files() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (audit, aside) = (temp_dir.path().join("audit"), temp_dir.path().join("given-up.1"));
+        let audit = temp_dir.path().join("audit");
+        let aside = temp_dir.path().join("given-up.1");
         fs::create_dir_all(audit.join("given-up.1")).unwrap();
         fs::create_dir(&aside).unwrap();
         std::os::unix::fs::symlink("../audit/given-up.1", aside.join("audit")).unwrap();
@@ -224,7 +225,8 @@ mod tests {
     #[test]
     fn set_aside_keeps_linked_directory_when_repeated() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (data, disk) = (temp_dir.path().join("data"), temp_dir.path().join("disk"));
+        let data = temp_dir.path().join("data");
+        let disk = temp_dir.path().join("disk");
         fs::create_dir(&data).unwrap();
         fs::create_dir_all(disk.join(LOST_AND_FOUND)).unwrap();
         std::os::unix::fs::symlink("../disk", data.join("raft")).unwrap();

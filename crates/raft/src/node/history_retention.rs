@@ -132,7 +132,8 @@ impl ClockJumpDetector {
         if self.last_date.0.saturating_add(elapsed_ms).abs_diff(date.0) > MAX_SKEW_MS {
             self.since = now;
         }
-        (self.last_date, self.last_observed) = (date, now);
+        self.last_date = date;
+        self.last_observed = now;
         now - self.since
     }
 }

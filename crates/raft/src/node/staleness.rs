@@ -91,7 +91,8 @@ impl PeerView {
     /// Returns whether the voters that this node cannot reach, except the `stopped` ones, are enough
     /// for a quorum.
     fn is_majority_unreachable(&self, stopped: &BTreeSet<NodeId>) -> bool {
-        let (reachable, mut voters) = (self.handshakes.reachable(), self.peers.members());
+        let reachable = self.handshakes.reachable();
+        let mut voters = self.peers.members();
         voters.retain(|it| it.is_voter);
         // Instance sync counts too, because a handshake needs a new connection and is the first
         // call to fail under overload.
@@ -138,7 +139,8 @@ impl Symptoms {
         } else {
             // A slow node recovers only by reaching a target in time.
             self.is_lagging = has_ready_peer && self.lagging >= LAG_CHECKS;
-            (self.target, self.lagging) = (sample.ready_peer_revision, 0);
+            self.target = sample.ready_peer_revision;
+            self.lagging = 0;
         }
         self.resync = if self.isolated >= CUT_OFF_CHECKS {
             RESYNC_CHECKS
@@ -172,7 +174,8 @@ impl StalenessMonitor {
         readiness: &Arc<Readiness>,
         peers: &Arc<PeerView>,
     ) -> Self {
-        let (readiness, tasks) = (Arc::clone(readiness), Arc::clone(&context.tasks));
+        let readiness = Arc::clone(readiness);
+        let tasks = Arc::clone(&context.tasks);
         Self {
             readiness,
             peers: Arc::clone(peers),
@@ -249,7 +252,8 @@ mod tests {
         for (lag, want) in [(20, None), (60, Some(Staleness::Behind))] {
             let mut symptoms = Symptoms::default();
             for at in 0..500 {
-                let (revision, ready_peer_revision) = (Revision(at), Some(Revision(at + lag)));
+                let revision = Revision(at);
+                let ready_peer_revision = Some(Revision(at + lag));
                 let sample = StalenessSample { revision, ready_peer_revision, ..HEALTHY };
                 assert!(symptoms.check(sample) == want || at < 50, "lag {lag} at check {at}");
             }

@@ -381,7 +381,8 @@ impl StateMachine {
             .on_applied(installed.header(), installed.header().applied.map(|(term, _)| term));
         // Comparing the watched keys and freeing the old state can be slow, so neither runs on
         // Raft's thread.
-        let (notify_queue, new) = (Arc::clone(&replica.notify_queue), installed.clone());
+        let notify_queue = Arc::clone(&replica.notify_queue);
+        let new = installed.clone();
         let compared = replica.host.run_blocking(move || {
             notify_queue.queue_watched(Instant::now(), |key| {
                 old.published_versions(key) != new.published_versions(key)
@@ -393,7 +394,8 @@ impl StateMachine {
         }
         replica.naming.touch_all();
         replica.progress.advance(installed.header().revision);
-        let (origin, nonce) = (replica.pending.origin(), replica.pending.nonce());
+        let origin = replica.pending.origin();
+        let nonce = replica.pending.nonce();
         for sequence in replica.pending.sequences() {
             if let Some(reply) = installed.cached_reply(origin, nonce, sequence) {
                 let id = ProposalId { origin, nonce, sequence, floor: 0 };

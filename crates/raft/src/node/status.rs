@@ -137,7 +137,8 @@ mod tests {
         let limiter = ConnectionLimiter::new(16, 16);
         let node = Node::start(config, listener, limiter, &mut Registry::default()).await.unwrap();
         let (done, ended) = channel();
-        let (reader, changing) = (node.clone(), node.clone());
+        let reader = node.clone();
+        let changing = node.clone();
         std::thread::spawn(move || {
             for _ in 0..20_000 {
                 drop(reader.status());

@@ -28,7 +28,8 @@ pub(super) struct StoppedPeers {
 
 impl StoppedPeers {
     pub(super) fn new(peers: &Arc<PeerPool>, instances: &Arc<InstanceSync>) -> Self {
-        let (peers, instances) = (Arc::clone(peers), Arc::clone(instances));
+        let peers = Arc::clone(peers);
+        let instances = Arc::clone(instances);
         Self { peers, instances, stopped: Mutex::default() }
     }
 

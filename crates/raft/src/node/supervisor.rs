@@ -57,7 +57,8 @@ impl Supervisor {
     /// Starts an essential task. It must end by itself after [`Self::stop`], which lets it finish
     /// its work first.
     pub fn essential(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let (failed, task) = (self.failed.clone(), task.boxed());
+        let failed = self.failed.clone();
+        let task = task.boxed();
         self.spawn(async move {
             if panics(name, task).await {
                 tracing::error!(task = name, "essential task panicked; stopping the node");
@@ -179,7 +180,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn restartable_task_has_alarm_until_it_keeps_running() {
-        let (node, starts) = (supervisor(), Arc::new(AtomicUsize::new(0)));
+        let node = supervisor();
+        let starts = Arc::new(AtomicUsize::new(0));
         node.restartable("finishes", (), async |()| {});
         node.restartable("sweeper", Arc::clone(&starts), async |starts: Arc<AtomicUsize>| {
             if starts.fetch_add(1, Ordering::SeqCst) == 2 {

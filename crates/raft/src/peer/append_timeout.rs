@@ -86,7 +86,8 @@ impl InflightAppends {
 
     fn is_overdue(&self) -> bool {
         let waiting = self.0.lock();
-        let (since, request_timeout) = (waiting.since, waiting.timeouts.front());
+        let since = waiting.since;
+        let request_timeout = waiting.timeouts.front();
         since
             .zip(request_timeout)
             .is_some_and(|(since, request_timeout)| since.elapsed() > *request_timeout)

@@ -108,7 +108,8 @@ impl PeerAuthenticator {
     /// ID. This is safe because only a node that contacted this one during bootstrap, or was told
     /// to add it, knows that random ID.
     pub(super) async fn check_member(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
-        let (from, metadata) = (self.check_recipient(caller)?, caller.metadata);
+        let from = self.check_recipient(caller)?;
+        let metadata = caller.metadata;
         let theirs = hex(metadata, CLUSTER_KEY)
             .ok_or_else(|| Status::failed_precondition("the request has no cluster ID"))?;
         let ours = match self.peers.cluster.get() {

@@ -74,14 +74,16 @@ impl HeartbeatSender {
         let timing = self.peers.timing();
         let mut ticks = interval(timing.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut last_progress, mut since) = (None, Instant::now());
+        let mut last_progress = None;
+        let mut since = Instant::now();
         loop {
             ticks.tick().await;
             let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             let progress = self.leadership.term().map(|term| (term, acknowledged));
             let is_only_voter = || self.peers.membership().voter_ids().count() == 1;
             if progress.is_none() || progress != last_progress || is_only_voter() {
-                (last_progress, since) = (progress, Instant::now());
+                last_progress = progress;
+                since = Instant::now();
                 self.control.record_quorum();
             } else if !self.reaches_any_voter() {
                 // A leader that reaches no voter blocks no election, and should keep sending

@@ -36,7 +36,8 @@ struct MeasuredVoter {
 fn diagnose(measured: &[MeasuredVoter], voters: usize, timing: Timing) -> Option<Alarm> {
     let limit = timing.max_round_trip();
     let far: Vec<_> = measured.iter().filter(|voter| voter.round_trip > limit).collect();
-    let (responding, quorum) = (measured.len() + 1, voters / 2 + 1);
+    let responding = measured.len() + 1;
+    let quorum = voters / 2 + 1;
     if responding < quorum || responding - far.len() >= quorum {
         return None;
     }
@@ -135,7 +136,8 @@ impl LatencyProber {
     async fn ping(&self, id: NodeId) -> Option<Duration> {
         let address = self.peers.address_of(id, &self.peers.membership().get_node(&id)?.peer);
         let mut client = self.control.client(id, &address).ok()?;
-        let (sent, limit) = (Instant::now(), self.peers.timing().connect_timeout() + PING_TIMEOUT);
+        let sent = Instant::now();
+        let limit = self.peers.timing().connect_timeout() + PING_TIMEOUT;
         let response = timeout(limit, client.ping(generated::PingRequest {})).await.ok()?;
         // Count `Unimplemented` as a response. An earlier release has no ping RPC, but its error
         // also takes one round trip.

@@ -65,7 +65,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn peer_stops_counting_as_responsive_before_its_ping_times_out() {
-        let (round_trips, ms) = (RoundTrips::default(), Duration::from_millis);
+        let round_trips = RoundTrips::default();
+        let ms = Duration::from_millis;
         round_trips.record(1, ms(100));
         tokio::time::advance(ms(1100)).await;
         assert!(round_trips.has_responded(1, ms(1000)));
@@ -75,7 +76,8 @@ mod tests {
 
     #[test]
     fn round_trip_ignores_spikes_and_follows_lasting_changes() {
-        let (round_trips, ms) = (RoundTrips::default(), Duration::from_millis);
+        let round_trips = RoundTrips::default();
+        let ms = Duration::from_millis;
         for (sample, expected) in [(10, 10), (900, 10), (200, 10), (210, 200), (5, 5)] {
             round_trips.record(1, ms(sample));
             assert_eq!(round_trips.get(1), Some(ms(expected)));

@@ -131,7 +131,8 @@ fn unimplemented(error: impl fmt::Display) -> Status {
 /// After a restart, openraft renews that leader's lease. The lease permits a vote for the same
 /// leader, but no pre-vote, which would delay the first election after all nodes restart.
 fn is_returning_leader(request: &VoteRequest<TypeConfig>, own: &VoteResponse<TypeConfig>) -> bool {
-    let (candidate, leader) = (request.vote.leader_id, own.vote.leader_id);
+    let candidate = request.vote.leader_id;
+    let leader = own.vote.leader_id;
     candidate.voted_for == leader.voted_for
         && candidate.term > leader.term
         && request.last_log_id >= own.last_log_id
@@ -207,9 +208,11 @@ impl generated::peer_server::Peer for PeerService {
         if self.log.busy_for() >= if is_full { FULL_DISK_STALL_LIMIT } else { STALL_LIMIT } {
             return Err(Status::unavailable(DISK_STALLED));
         }
-        let (log, leadership) = (self.log.clone(), Arc::clone(&self.leadership));
+        let log = self.log.clone();
+        let leadership = Arc::clone(&self.leadership);
         let rejection = Arc::new(OnceLock::new());
-        let (reject, fence) = (Arc::clone(&rejection), Arc::clone(&self.fence));
+        let reject = Arc::clone(&rejection);
+        let fence = Arc::clone(&self.fence);
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
             // End the stream on an error, which means that the leader closed it or the connection
             // broke. The leader then opens another.
@@ -244,9 +247,11 @@ impl generated::peer_server::Peer for PeerService {
             }
             Some(request)
         });
-        let (log, replica) = (self.log.clone(), Arc::clone(&self.replica));
+        let log = self.log.clone();
+        let replica = Arc::clone(&self.replica);
         let requests = requests.then(move |request| {
-            let (log, replica) = (log.clone(), Arc::clone(&replica));
+            let log = log.clone();
+            let replica = Arc::clone(&replica);
             async move {
                 if !request.entries.is_empty() {
                     apply_backlog::wait_if_over(MAX_BACKLOG_BYTES, &log, &replica.progress).await;
@@ -314,7 +319,8 @@ impl generated::peer_server::Peer for PeerService {
     ) -> RpcResult<Self::ForwardStream> {
         let origin = self.authenticator.check_member(Caller::from_request(&request)).await?;
         let (rejections, queue) = mpsc::channel(REJECTION_QUEUE_CAPACITY);
-        let (proposer, tasks) = (Arc::clone(&self.handlers.proposer), Arc::clone(&self.tasks));
+        let proposer = Arc::clone(&self.handlers.proposer);
+        let tasks = Arc::clone(&self.tasks);
         let take = receive_proposals(proposer, tasks, origin, request.into_inner(), rejections);
         self.tasks.spawn(&tokio::runtime::Handle::current(), take);
         Ok(Response::new(Box::pin(ReceiverStream::new(queue).map(Ok))))

@@ -141,8 +141,8 @@ pub(super) async fn send(
 
 /// Sends one chunk to the peer's current address.
 fn put_chunk(connection: &mut PeerConnection, message: generated::SnapshotPut) -> PutFuture {
-    let (client, hello_needed) =
-        (connection.client(), Arc::clone(&connection.network.hello_needed));
+    let client = connection.client();
+    let hello_needed = Arc::clone(&connection.network.hello_needed);
     async move {
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
         let response = client.put_snapshot(message).await;

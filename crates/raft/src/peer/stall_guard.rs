@@ -43,7 +43,9 @@ impl StallGuard {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
         F: Fn() -> bool,
     {
-        let (reason, mut last, mut repeats) = (Arc::clone(&self.0), None, 0);
+        let reason = Arc::clone(&self.0);
+        let mut last = None;
+        let mut repeats = 0;
         requests.take_while(move |request| {
             let now = (request.prev_log_id, request.leader_commit);
             let is_same = request.entries.is_empty() && last == Some(now);

@@ -90,7 +90,8 @@ impl LeaderCheck {
     /// term. Returns `None` if no majority responds.
     pub(crate) async fn confirm_term(self: &Arc<Self>) -> Option<u64> {
         let read_seq = self.read_seq.fetch_add(1, Ordering::SeqCst) + 1;
-        let (membership, local_id) = (self.peers.membership(), self.peers.id);
+        let membership = self.peers.membership();
+        let local_id = self.peers.id;
         let configs = membership.get_joint_config();
         for (id, member) in membership.nodes().filter(|(id, _)| **id != local_id) {
             if configs.iter().any(|voters| voters.contains(id)) {
@@ -120,7 +121,8 @@ impl LeaderCheck {
         if !self.in_flight.lock().insert(id) {
             return;
         }
-        let (check, member) = (Arc::clone(self), member.clone());
+        let check = Arc::clone(self);
+        let member = member.clone();
         let task = async move {
             let Self { peers, tasks, .. } = &*check;
             loop {

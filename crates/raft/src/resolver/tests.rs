@@ -27,7 +27,8 @@ fn respond(domain: &'static str, response: Response) {
 }
 
 fn fake_lookup(host: &str) -> io::Result<Vec<SocketAddr>> {
-    let (domain, mut domains) = (host.rsplit('.').next().unwrap(), DOMAINS.lock());
+    let domain = host.rsplit('.').next().unwrap();
+    let mut domains = DOMAINS.lock();
     CHANGED.wait_while(&mut domains, |domains| domains[domain] == Response::Silence);
     match domains[domain] {
         Response::Address(last) => Ok(vec![([127, 0, 0, last], 0).into()]),
@@ -85,7 +86,8 @@ async fn lookup_completes_after_its_caller_times_out() {
 
 #[tokio::test]
 async fn silent_name_server_uses_bounded_threads_and_entries() {
-    let (resolver, other) = (resolver(2, LONG), resolver(2, LONG));
+    let other = resolver(2, LONG);
+    let resolver = resolver(2, LONG);
     respond("silent", Response::Silence);
     respond("healthy", Response::Address(1));
     let hosts: Vec<_> = (0..MAX_HOSTS).map(|number| format!("{number}.silent")).collect();

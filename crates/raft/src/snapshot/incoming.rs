@@ -58,7 +58,8 @@ impl IncomingSnapshot {
     pub fn finish(self, position: Option<LogId>) -> io::Result<SnapshotFile> {
         self.file.sync_all()?;
         let state = read_verified(&self.owned.path, position, &self.keys)?;
-        let (path, size_bytes) = (Arc::new(self.owned), self.size_bytes);
+        let path = Arc::new(self.owned);
+        let size_bytes = self.size_bytes;
         Ok(SnapshotFile { path, size_bytes, state: Some(state) })
     }
 }

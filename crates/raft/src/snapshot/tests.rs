@@ -9,7 +9,8 @@ use super::*;
 use crate::types::StoredMembership;
 
 fn at(index: u64) -> (State, SnapshotMeta) {
-    let (store, last_membership) = (Store::default(), StoredMembership::default());
+    let store = Store::default();
+    let last_membership = StoredMembership::default();
     let mut apply = store.apply();
     apply.set_membership(format::encode_stored(&last_membership).into());
     apply.set_applied(1, index, Revision(index + 1));
@@ -26,7 +27,8 @@ fn open_dir(temp_dir: &Path) -> SnapshotDir {
 
 #[test]
 fn startup_reads_only_header_and_verifies_rest_later() {
-    let (temp_dir, host) = (tempfile::tempdir().unwrap(), Host::default());
+    let temp_dir = tempfile::tempdir().unwrap();
+    let host = Host::default();
     let (state, meta) = at(5);
     open_dir(temp_dir.path()).build(&host, state.clone(), meta.clone()).unwrap();
     let dir = open_dir(temp_dir.path());
@@ -52,7 +54,8 @@ fn startup_reads_only_header_and_verifies_rest_later() {
 
 #[test]
 fn loaded_snapshot_is_verified_and_corrupt_one_is_not_adopted() {
-    let (temp_dir, host) = (tempfile::tempdir().unwrap(), Host::default());
+    let temp_dir = tempfile::tempdir().unwrap();
+    let host = Host::default();
     let dir = open_dir(temp_dir.path());
     for index in [5, 9] {
         let (state, meta) = at(index);
@@ -106,8 +109,10 @@ fn late_build_does_not_replace_newer_snapshot() {
 
 #[test]
 fn concurrent_builds_of_one_snapshot_all_succeed() {
-    let (temp_dir, host) = (tempfile::tempdir().unwrap(), Host::default());
-    let (dir, (state, meta)) = (open_dir(temp_dir.path()), at(5));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let host = Host::default();
+    let dir = open_dir(temp_dir.path());
+    let (state, meta) = at(5);
     std::thread::scope(|scope| {
         for _ in 0..8 {
             scope.spawn(|| dir.build(&host, state.clone(), meta.clone()).unwrap());

@@ -262,8 +262,10 @@ mod tests {
     #[tokio::test]
     async fn only_latest_attempt_can_fail_proposal() {
         let pending = PendingProposals::new(7, 3);
-        let (mut moved, mut stays) = (pending.open().unwrap(), pending.open().unwrap());
-        let (old, new) = (pending.new_attempt_id(), pending.new_attempt_id());
+        let mut moved = pending.open().unwrap();
+        let mut stays = pending.open().unwrap();
+        let old = pending.new_attempt_id();
+        let new = pending.new_attempt_id();
         pending.set_attempt(1, old);
         pending.set_attempt(2, old);
         pending.set_attempt(1, new);

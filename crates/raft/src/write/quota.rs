@@ -192,7 +192,8 @@ impl DataQuota {
     pub(crate) fn alarm(&self, state: &State) -> Option<Alarm> {
         let usage = self.usage(state);
         let report = self.admission.lock().observe(state, usage.quota_bytes)?;
-        let (source, tenants) = (self.limit_source(|it| it.quota_bytes), report.describe_tenants());
+        let source = self.limit_source(|it| it.quota_bytes);
+        let tenants = report.describe_tenants();
         Some(Alarm::new(
             format!("data quota is {}% full ({usage}{source}). {tenants}", report.percent),
             "delete unused data, or raise the memory limit (or data_quota_bytes, if set) on every \

@@ -366,14 +366,15 @@ async fn run_maintenance(server: Server) {
         let all: Vec<_> = server.connections.lock().values().cloned().collect();
         let now = Instant::now();
         server.fail_over_clients();
-        let (mut watches, mut pending) = (0, 0);
+        let mut watches = 0;
+        let mut pending = 0;
         for connection in &all {
             watches += connection.watches();
             pending += check_connection(&server, connection, now);
         }
         server.app.metrics.sample_grpc(all.len(), watches, pending);
-        let (open, limit) =
-            (server.app.metrics.open_connections(), server.app.connection_limiter().client_limit());
+        let open = server.app.metrics.open_connections();
+        let limit = server.app.connection_limiter().client_limit();
         // A short request replaces a connection and leaves its slot free, which must not end the alarm.
         server.app.node.set_connection_alarm((open >= limit - limit / 64).then_some(limit));
         inactive = all;

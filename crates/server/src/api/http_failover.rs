@@ -66,7 +66,8 @@ impl HttpFailover {
     }
 
     fn count_return(&self, id: u64, absences: Range<Duration>) -> ClientSearch {
-        let (mut clients, now) = (self.clients.lock(), Instant::now());
+        let mut clients = self.clients.lock();
+        let now = Instant::now();
         if clients.len() >= MAX_CLIENTS && !clients.contains_key(&id) {
             return ClientSearch::Stranded;
         }
@@ -112,7 +113,8 @@ impl HttpFailover {
         let mut next_recheck = Instant::now();
         loop {
             sleep(CHECK_INTERVAL).await;
-            let (staleness, now) = (node.staleness(), Instant::now());
+            let staleness = node.staleness();
+            let now = Instant::now();
             if staleness != before || now >= next_recheck {
                 before = staleness;
                 next_recheck = now + RECHECK_INTERVAL;

@@ -219,7 +219,8 @@ impl App {
         let auth = Auth::new(node.clone(), auth, Arc::clone(&audit));
         let memory = Arc::clone(&limits.listeners.memory);
         let naming = Arc::new(Naming::new(node.clone(), Arc::clone(&metrics), naming, memory));
-        let (bytes, min) = (limits.bodies_in_flight_bytes, 2 * limits.body_bytes);
+        let bytes = limits.bodies_in_flight_bytes;
+        let min = 2 * limits.body_bytes;
         let rate_limiter = RateLimiters::new(limits.requests_per_user, limits.requests_per_address);
         let switches = SwitchCache::new(limits.poll_hold_min);
 
@@ -264,7 +265,9 @@ impl App {
     }
 
     pub(crate) fn config_reader<'a>(&'a self, source: Option<ReadSource<'a>>) -> ConfigReader<'a> {
-        let (node, usage, tracker) = (&self.node, &*self.usage, &self.read_tracker);
+        let node = &self.node;
+        let usage = &*self.usage;
+        let tracker = &self.read_tracker;
         ConfigReader { node, usage, tracker, source, connection: None }
     }
 
@@ -302,13 +305,14 @@ impl App {
         queue: &FairQueue,
         scan: impl FnOnce(&Self, &Cancellation) -> T + Send + 'static,
     ) -> Result<T, ScanError> {
-        let (job, deadline) =
-            (QueueSize { slots: 1, places: 1 }, Instant::now() + SCAN_PERMIT_TIMEOUT);
+        let job = QueueSize { slots: 1, places: 1 };
+        let deadline = Instant::now() + SCAN_PERMIT_TIMEOUT;
         let permit = queue.enter(request_tenant::current, job, deadline).await;
         let permit = permit.ok_or(ScanError::Overloaded)?;
         // Dropping this guard with the request cancels the scan.
         let cancel_guard = CancelGuard::default();
-        let (app, cancellation) = (self.clone(), cancel_guard.cancellation());
+        let app = self.clone();
+        let cancellation = cancel_guard.cancellation();
         let scanned = tokio::task::spawn_blocking(request_tenant::in_thread(move || {
             let _turn = permit;
             scan(&app, &cancellation)
@@ -322,7 +326,8 @@ impl App {
         scan: impl FnOnce(&Self, &Cancellation) -> T + Send + 'static,
     ) -> Result<T, ScanError> {
         let cancel_guard = CancelGuard::default();
-        let (app, cancellation) = (self.clone(), cancel_guard.cancellation());
+        let app = self.clone();
+        let cancellation = cancel_guard.cancellation();
         let job =
             WORK_QUEUE.run(WorkClass::Query, 0, LARGE_MEMORY, move || scan(&app, &cancellation));
         job.await.map_err(|error| match error {

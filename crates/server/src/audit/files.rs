@@ -64,7 +64,8 @@ impl RotatingLog {
         // If this write fails, the next append reopens the file and truncates the partial line.
         current.file.write_all(line.as_bytes())?;
         current.length += line.len() as u64;
-        (self.head, self.current) = (end, Some(current));
+        self.head = end;
+        self.current = Some(current);
         Ok(())
     }
 
@@ -89,7 +90,8 @@ impl RotatingLog {
             let is_truncated = stored.number < self.checkpoint.number;
             self.head = if is_truncated { self.checkpoint.clone() } else { stored };
         }
-        let (next, is_empty) = (self.head.number + 1, files.is_empty());
+        let next = self.head.number + 1;
+        let is_empty = files.is_empty();
         if let Some((begins, path)) = files.pop() {
             let mut file = OpenOptions::new().read(true).write(true).open(&path)?;
             let (length, last) = tail(&mut file)?;
@@ -276,7 +278,8 @@ pub(super) mod tests {
     #[test]
     fn checkpoint_reveals_cleanup_while_node_was_stopped() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (at, mut first) = (temp_dir.path(), log(temp_dir.path(), 8, 1 << 20));
+        let at = temp_dir.path();
+        let mut first = log(temp_dir.path(), 8, 1 << 20);
         first.append(&record(1, "a")).unwrap();
         let checkpoint = first.sync().unwrap();
         let fault = || reader::check(at, Some(&checkpoint)).unwrap().fault;
@@ -293,7 +296,8 @@ pub(super) mod tests {
     #[test]
     fn only_cleanup_of_newer_files_is_a_gap() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (at, mut log) = (temp_dir.path(), log(temp_dir.path(), 8, 1));
+        let at = temp_dir.path();
+        let mut log = log(temp_dir.path(), 8, 1);
         let fault = || reader::check(at, None).unwrap().fault;
         ["a", "b", "c"].iter().for_each(|user| log.append(&record(1, user)).unwrap());
         fs::remove_file(reader::path(at, 1)).unwrap();

@@ -87,7 +87,8 @@ mod tests {
             (found, horizons)
         };
         for limit in [1, 2, 3, 100] {
-            let (mut seen, mut after) = (Vec::new(), None::<AuditCursor>);
+            let mut seen = Vec::new();
+            let mut after = None::<AuditCursor>;
             loop {
                 let (mut records, horizons) = query(after.map_or(u64::MAX, |it| it.time_ms));
                 after = AuditPaging { limit, after }.select(&mut records, &horizons);

@@ -63,9 +63,11 @@ pub(crate) fn newest(
     filter: &AuditFilter,
     max: usize,
 ) -> io::Result<(VecDeque<AuditRecord>, bool)> {
-    let (mut found, mut is_truncated) = (VecDeque::new(), false);
+    let mut found = VecDeque::new();
+    let mut is_truncated = false;
     for (_, path) in list_if_exists(directory)?.into_iter().rev() {
-        let (mut file_records, mut first_ms) = (VecDeque::new(), None);
+        let mut file_records = VecDeque::new();
+        let mut first_ms = None;
         for line in lines(&path)? {
             // Skip corrupt lines. `check` reports them.
             let Ok(record) = serde_json::from_str::<AuditRecord>(&line?) else { continue };
@@ -92,7 +94,8 @@ pub(crate) fn newest(
 /// # Errors
 /// A file cannot be read.
 pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Result<ChainCheck> {
-    let (mut before, mut records): (Option<ChainHead>, u64) = (None, 0);
+    let mut before: Option<ChainHead> = None;
+    let mut records: u64 = 0;
     let broken = |records, error| Ok(ChainCheck { records, fault: Some(error) });
     // The number with which the next file must begin.
     let mut next = None;
@@ -115,7 +118,8 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
                 let reason = "hash differs from the replicated checkpoint; the log was rewritten";
                 return broken(records, format!("{name}, line {at}: {reason}"));
             }
-            (before, records) = (Some(link), records + 1);
+            before = Some(link);
+            records += 1;
         }
         // An empty first file has lost its records, unless rotation has just deleted it.
         next = before.as_ref().map(|link| link.number + 1).or(path.exists().then_some(begins));

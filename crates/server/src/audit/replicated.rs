@@ -77,7 +77,8 @@ pub(crate) fn records(state: &State) -> impl Iterator<Item = AuditRecord> {
 
 /// Verifies the hash chain of the replicated audit log, and that it ends at the stored head.
 pub(crate) fn check(state: &State) -> ChainCheck {
-    let (mut before, mut records) = (None, 0);
+    let mut before = None;
+    let mut records = 0;
     for (key, entry) in state.kv_entries_with_prefix(Table::Audit, RECORDS) {
         let line = String::from_utf8_lossy(&entry.value);
         match chain::verify_line(before.as_ref(), &line) {

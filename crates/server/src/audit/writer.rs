@@ -132,8 +132,8 @@ mod tests {
     #[test]
     fn failed_writes_are_counted() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let (at, retention) =
-            (temp_dir.path().join("audit"), AuditRetention { files: 2, bytes: 1 << 20 });
+        let at = temp_dir.path().join("audit");
+        let retention = AuditRetention { files: 2, bytes: 1 << 20 };
         fs::write(&at, "in the way").unwrap();
         let dropped = Counter::default();
         let mut writer = AuditWriter::new(

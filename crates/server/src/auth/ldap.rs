@@ -85,7 +85,8 @@ pub(super) struct LdapClient {
 
 impl LdapClient {
     pub(super) fn new(settings: LdapSettings) -> Self {
-        let (tokens, logins) = (LdapTokens::default(), Semaphore::new(MAX_CONCURRENT_LOGINS));
+        let tokens = LdapTokens::default();
+        let logins = Semaphore::new(MAX_CONCURRENT_LOGINS);
         let queue = LoginQueue::new(MAX_CONCURRENT_LOGINS / 2);
         Self { settings, cache: Mutex::default(), tokens, logins, queue }
     }

@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn new_cluster_is_never_taken_for_an_old_one_during_bootstrap() {
         for _ in 0..500 {
-            let (store, start) = (Store::default(), Barrier::new(2));
+            let store = Store::default();
+            let start = Barrier::new(2);
             thread::scope(|scope| {
                 let writer = scope.spawn(|| {
                     start.wait();

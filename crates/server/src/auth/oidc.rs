@@ -96,7 +96,8 @@ impl IssuerKeys {
             .requested_at
             .is_some_and(|requested_at| now.duration_since(requested_at) < MIN_FETCH_INTERVAL);
         if self.fetch_state == FetchState::Idle && !is_early {
-            (self.fetch_state, self.requested_at) = (FetchState::Requested, Some(now));
+            self.fetch_state = FetchState::Requested;
+            self.requested_at = Some(now);
         }
         self.fetch_state != FetchState::Idle
     }
@@ -105,7 +106,8 @@ impl IssuerKeys {
         self.fetch_state = FetchState::Idle;
         self.last_fetch_ok = fetched.is_ok();
         if let Ok(keys) = fetched {
-            (self.keys, self.fetched) = (keys, Some(now));
+            self.keys = keys;
+            self.fetched = Some(now);
         }
     }
 }

@@ -336,7 +336,8 @@ pub fn write(
         zip.write_all(content).map_err(zip::result::ZipError::from)?;
         Ok(())
     };
-    let (mut names, mut old_keys) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut old_keys = BTreeSet::new();
     let with_tags = format == Format::New { with_tags: true };
     let mut lines = (format == Format::Old).then(String::new);
     let mut metadata = String::new();

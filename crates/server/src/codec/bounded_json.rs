@@ -67,8 +67,11 @@ impl JsonContainer {
 /// # Errors
 /// [`ParseLimit`] as soon as the size exceeds `memory`.
 pub(crate) fn tree_bytes(json: &[u8], memory: usize) -> Result<usize, ParseLimit> {
-    let (mut open, mut depth) = (Vec::<JsonContainer>::new(), 0_usize);
-    let (mut rest, mut previous, mut bytes) = (json, 0, 0);
+    let mut open = Vec::<JsonContainer>::new();
+    let mut depth = 0_usize;
+    let mut rest = json;
+    let mut previous = 0;
+    let mut bytes = 0;
     while let [byte, after @ ..] = rest.trim_ascii_start() {
         if matches!(previous, b'{' | b'[' | b',') && !matches!(byte, b'}' | b']') {
             let parent = open.get_mut(depth.saturating_sub(1));
@@ -153,7 +156,9 @@ pub(crate) fn parse_measured<T: DeserializeOwned>(json: &[u8]) -> serde_json::Re
 
 /// Replaces each long string with [`LONG_STRING`]. Returns `None` if there is none.
 fn without_long_strings(json: &[u8]) -> Option<Vec<u8>> {
-    let (mut outline, mut copied, mut rest) = (Vec::new(), 0, json);
+    let mut outline = Vec::new();
+    let mut copied = 0;
+    let mut rest = json;
     while rest.len() > MAX_QUOTED_BYTES
         && let Some(quote) = memchr(b'"', rest)
     {

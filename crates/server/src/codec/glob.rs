@@ -73,7 +73,8 @@ mod tests {
     /// A backtracking matcher would not finish on this input.
     #[test]
     fn matching_finishes_with_many_wildcards() {
-        let (pattern, text) = ("*a".repeat(10_000) + "*b", "a".repeat(1_000_000));
+        let pattern = "*a".repeat(10_000) + "*b";
+        let text = "a".repeat(1_000_000);
         assert!(!matches(&pattern, &text));
         assert!(matches(&pattern, &(text + "b")));
     }

@@ -71,7 +71,8 @@ fn logical_line<'a>(
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
-            (logical.number, logical.span.start) = (number, logical.span.end - line.len());
+            logical.number = number;
+            logical.span.start = logical.span.end - line.len();
         }
         logical.text.push_str(line);
         let backslashes = line.bytes().rev().take_while(|byte| *byte == b'\\').count();

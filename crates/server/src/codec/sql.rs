@@ -69,7 +69,8 @@ fn read_in_both_dialects(script: &[u8]) -> Result<Dump, SqlError> {
         let matching = rows(dump).filter(|row| row.md5_matches() == Some(true));
         matching.map(|row| row.get("md5").to_owned()).collect()
     };
-    let (as_mysql, as_standard) = (verified(&mysql), verified(&standard));
+    let as_mysql = verified(&mysql);
+    let as_standard = verified(&standard);
     match (as_mysql.is_subset(&as_standard), as_standard.is_subset(&as_mysql)) {
         (false, true) => Ok(mysql),
         (true, false) => Ok(standard),

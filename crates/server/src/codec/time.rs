@@ -88,7 +88,8 @@ fn relative(age: &str, now_ms: u64) -> Option<ZonedTime> {
 
 /// Parses a duration such as `90m`, `1h30m` or `2 hours` into milliseconds.
 pub fn duration_ms(text: &str) -> Option<u64> {
-    let (mut rest, mut total) = (text.trim(), None::<u64>);
+    let mut rest = text.trim();
+    let mut total = None::<u64>;
     while !rest.is_empty() {
         let (number, after) = rest.split_at_checked(rest.find(|it: char| !it.is_ascii_digit())?)?;
         let end = after.find(|it: char| it.is_ascii_digit()).unwrap_or(after.len());
@@ -102,7 +103,8 @@ pub fn duration_ms(text: &str) -> Option<u64> {
             _ => return None,
         };
         let part = unit_ms.checked_mul(number.parse().ok()?)?;
-        (rest, total) = (after, Some(total.unwrap_or_default().checked_add(part)?));
+        rest = after;
+        total = Some(total.unwrap_or_default().checked_add(part)?);
     }
     total
 }

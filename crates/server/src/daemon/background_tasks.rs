@@ -42,7 +42,8 @@ pub(super) fn spawn(
 }
 
 fn spawn_discovery(tasks: &Supervisor, app: &App) {
-    let (naming, clients) = (|| Arc::clone(&app.naming), app.connection_limiter().client_limit());
+    let naming = || Arc::clone(&app.naming);
+    let clients = app.connection_limiter().client_limit();
     tasks.restartable("health checks", naming(), move |it| health_check::run(it, clients));
     tasks.restartable("instance override cleanup", naming(), metadata_gc::run);
     tasks.restartable("discovery maintenance", naming(), naming_state::run_maintenance);
@@ -73,7 +74,8 @@ fn spawn_maintenance(tasks: &Supervisor, app: &App) {
         supervisor::run(Arc::clone(&app.integrations), Arc::clone(&app.metrics))
     });
     tasks.restartable("traffic history", app.clone(), |app| {
-        let (metrics, series) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
+        let metrics = Arc::clone(&app.metrics);
+        let series = Arc::clone(&app.traffic);
         traffic_history::run_sampling(app.node.clone(), metrics, series)
     });
 }

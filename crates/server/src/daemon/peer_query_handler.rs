@@ -64,7 +64,8 @@ pub(crate) struct ServerQueryHandler {
 
 impl PeerQueryHandler for ServerQueryHandler {
     fn handle(&self, query: Bytes) -> QueryFuture {
-        let (node, server) = (self.node.clone(), self.server.clone());
+        let node = self.node.clone();
+        let server = self.server.clone();
         Box::pin(async move {
             let response =
                 handle(&node, &server, &query).await.map_err(|error| error.to_string())?;
@@ -99,7 +100,8 @@ async fn report_clients(
     params: ClientsParams,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
     let ClientsParams { address_hash, scope, is_indexed, has_past_reads } = params;
-    let (app, server) = (server.app(), server.clone());
+    let app = server.app();
+    let server = server.clone();
     let is_list = matches!(scope, None | Some(ClientScope::All));
     let report = move || {
         let app = server.app();
@@ -173,7 +175,8 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             sample_listeners(node.clone(), scope).await?
         }
         PeerQuery::InstancesByConnection => {
-            let (node, server) = (node.clone(), server.clone());
+            let node = node.clone();
+            let server = server.clone();
             let count = move || count_by_connection(&node, &server.client_addresses());
             // This release never sends the query, so it has no `PeerMethod`.
             serde_json::to_vec(&tokio::task::spawn_blocking(count).await?)
@@ -201,12 +204,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             let read = AUDIT_READERS.run(move || audit::list_local(&audit, &filter));
             AUDIT_RECORDS.encode(&read.await??)
         }
-        PeerQuery::CheckAudit => {
-            let (node, audit) = (node.clone(), Arc::clone(&server.app().audit));
-            audit.flush().await;
-            let read = AUDIT_READERS.run(move || audit::check_local(&node, &audit));
-            CHECK_AUDIT.encode(&read.await??)
-        }
+        PeerQuery::CheckAudit => Ok(check_audit(node.clone(), server.app()).await?),
         PeerQuery::Subscribers(service) => {
             SUBSCRIBERS.encode(&server.app().naming.subscriptions.subscribers_of(&service))
         }
@@ -232,13 +230,22 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
     Ok(response?)
 }
 
+async fn check_audit(node: Node, app: &App) -> Result<Vec<u8>, QueryFailure> {
+    let audit = Arc::clone(&app.audit);
+    audit.flush().await;
+    let read = AUDIT_READERS.run(move || audit::check_local(&node, &audit));
+    Ok(CHECK_AUDIT.encode(&read.await??)?)
+}
+
 async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
-    let (app, server) = (server.app(), server.clone());
+    let app = server.app();
+    let server = server.clone();
     if !matches!(query, UsageQuery::LastUses(_)) {
         attribution::update(&app.node, &app.usage, 0).await;
     }
     let report = app.scan_blocking(&app.searches, move |app, _| -> Result<_, QueryFailure> {
-        let (node, usage) = (&app.node, &app.usage);
+        let node = &app.node;
+        let usage = &app.usage;
         Ok(match query {
             UsageQuery::Callers(service) => {
                 CALLERS.encode(&local_callers(node, usage, &app.naming.subscriptions, &service))?

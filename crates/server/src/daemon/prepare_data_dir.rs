@@ -154,7 +154,8 @@ mod tests {
         let temp_dir = tempfile::tempdir().unwrap();
         let file = temp_dir.path().join("file");
         fs::write(&file, "").unwrap();
-        let (data, file) = (file.join("data"), file.display());
+        let data = file.join("data");
+        let file = file.display();
         let expected = format!(
             "cannot create {}: cannot write to {file}: Not a directory (os error 20); choose \
              another data directory",

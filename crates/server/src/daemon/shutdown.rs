@@ -25,8 +25,10 @@ pub(super) async fn stop(
     tasks: &Supervisor,
     transfer_leadership: bool,
 ) {
-    let (node, started) = (&app.node, Instant::now());
-    let (drained, ended) = (started + DRAIN_TIMEOUT, started + SHUTDOWN_TIMEOUT);
+    let node = &app.node;
+    let started = Instant::now();
+    let drained = started + DRAIN_TIMEOUT;
+    let ended = started + SHUTDOWN_TIMEOUT;
     if transfer_leadership {
         step("leadership transfer", drained, node.transfer_leadership()).await;
     }

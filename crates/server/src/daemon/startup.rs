@@ -197,7 +197,8 @@ fn log_next_steps(settings: &Settings, ports: &Ports) {
 
 /// Returns the audit event for the node's start.
 fn started() -> AuditEvent {
-    let (action, resource) = ("start".to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+    let action = "start".to_owned();
+    let resource = env!("CARGO_PKG_VERSION").to_owned();
     AuditEvent { action, resource, ..AuditEvent::default() }
 }
 

@@ -77,7 +77,8 @@ pub(super) fn edit(
     keys: &BTreeSet<&ProfileKey>,
     mode: CopyMode,
 ) -> String {
-    let (source_entries, target_entries) = (index_entries(source), index_entries(target));
+    let source_entries = index_entries(source);
+    let target_entries = index_entries(target);
     let step = indent_step(target).or_else(|| indent_step(source)).unwrap_or("  ");
     let mut text = target.text.clone();
     if !text.is_empty() && !text.ends_with(LINE_BREAKS) {
@@ -203,7 +204,8 @@ impl<'a> TextEditor<'a> {
     /// Edits a mapping and those inside it. Returns whether it still has keys.
     fn edit_mapping(&mut self, mapping: &'a OutlineEntry, keys: Vec<CopiedKey<'a>>) -> bool {
         let mut routed = self.route(mapping, keys);
-        let (mut kept, mut removed) = (Vec::new(), Vec::new());
+        let mut kept = Vec::new();
+        let mut removed = Vec::new();
         for (index, child) in mapping.children.iter().enumerate() {
             let keys = routed.remove(&Some(index)).unwrap_or_default();
             let is_kept = if let Some(key) = self.replaced.remove(&child.span.start) {
@@ -292,7 +294,8 @@ impl<'a> TextEditor<'a> {
         let is_in_braces = mapping.shape == EntryShape::Braces;
         let place = KeyPlacement { indent: self.indent_of(entry), is_in_braces };
         let RenderedValue { mut value, mut body } = self.renderer.value(key, place);
-        let (mut range, old) = (entry.value.clone(), slice(&self.text, entry.value.clone()));
+        let mut range = entry.value.clone();
+        let old = slice(&self.text, entry.value.clone());
         if old.starts_with('[') && old.contains('\n') {
             value = self.with_comments(std::slice::from_ref(&range), &value);
         }
@@ -367,8 +370,8 @@ impl<'a> TextEditor<'a> {
 
     /// Adds the documents that precede one of the target, and returns the text of the others.
     fn add_documents(&mut self, mut keys: Vec<CopiedKey<'a>>) -> String {
-        let (KeyedText { format, profiles, values, .. }, documents) =
-            (self.renderer.source, &self.target.documents);
+        let KeyedText { format, profiles, values, .. } = self.renderer.source;
+        let documents = &self.target.documents;
         let profile =
             |key: &CopiedKey<'a>| profiles.get(key.value.document).map_or("", String::as_str);
         // A new document needs the keys that activate it.
@@ -404,7 +407,8 @@ impl<'a> TextEditor<'a> {
         let line_break = line_break(&self.target.text);
         // The sort is stable, so an inner mapping's new lines precede those of the outer one.
         self.splices.sort_by_key(|(range, _)| range.start);
-        let (mut result, mut at) = (String::new(), 0);
+        let mut result = String::new();
+        let mut at = 0;
         let mut push = |text: &str| {
             if self.target.format == DocumentFormat::Properties && needs_blank_line(&result, text) {
                 result.push_str(line_break);

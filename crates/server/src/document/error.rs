@@ -42,7 +42,8 @@ pub(crate) struct SyntaxError {
 
 impl SyntaxError {
     pub(super) fn new(text: impl Into<String>, content: &str, byte: usize) -> Self {
-        let (text, (line, column)) = (text.into(), line_and_column(content, byte));
+        let text = text.into();
+        let (line, column) = line_and_column(content, byte);
         let message = format!("{text} at line {line}, column {column}");
         Self { message, text, line, column, is_over_limit: false }
     }

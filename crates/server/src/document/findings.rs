@@ -102,12 +102,15 @@ impl Findings {
 
     pub(super) fn into_warnings(self, text: &str) -> Vec<ContentWarning> {
         // Continue from the previous position, so that the text is scanned only once.
-        let (mut previous, mut line, mut column) = (0, 1, 1);
+        let mut previous = 0;
+        let mut line = 1;
+        let mut column = 1;
         let warnings = self.found.into_iter().enumerate().map(|(index, (at, pitfall))| {
             let rest = text.get(previous..).unwrap_or_default();
             let (lines, columns) = line_and_column(rest, at - previous);
             column = if lines == 1 { column + columns - 1 } else { columns };
-            (previous, line) = (at, line + lines - 1);
+            previous = at;
+            line = line + lines - 1;
             let code = if index < MAX_WARNINGS { pitfall } else { Pitfall::MoreWarnings };
             ContentWarning { line, column, code, text: code.to_string() }
         });

@@ -197,7 +197,8 @@ impl<'a> FlatContent<'a> {
         scalar: &'a SourceScalar<'a>,
     ) -> Result<(), UnreadableContent> {
         self.count(escaped_len(path) + escaped_len(&scalar.written))?;
-        let (document, path) = (self.document, path.to_owned());
+        let document = self.document;
+        let path = path.to_owned();
         self.values.push(FlatValue { document, path, key, node, scalar });
         Ok(())
     }

@@ -91,7 +91,8 @@ pub(super) fn read<'a>(
     let mut tokens = tokens(text).filter(|it| !slice(text, it.start..).starts_with('/')).peekable();
     let mut result = Ok(());
     while let Some(mut span) = tokens.next() {
-        let (at, token) = (span.start, slice(text, span.clone()));
+        let at = span.start;
+        let token = slice(text, span.clone());
         match token {
             "{" | "[" if out.depth() == MAX_DEPTH => {
                 out.findings.add(at, Pitfall::TooDeep);

@@ -149,8 +149,10 @@ impl KeyedText {
 
     fn group(flat: &FlatContent<'_>, text: &str) -> Result<Self, UnreadableContent> {
         check_size(flat)?;
-        let (has_bom, text) = (text.starts_with(BOM), text.trim_start_matches(BOM));
-        let (format, comments) = (flat.tree.format, flat.tree.comments.clone());
+        let has_bom = text.starts_with(BOM);
+        let text = text.trim_start_matches(BOM);
+        let format = flat.tree.format;
+        let comments = flat.tree.comments.clone();
         let documents = readers::outline(flat.tree, &blank(text, comments.iter().cloned()))
             .ok_or(UnreadableContent::Malformed)?;
         let definitions = group_values(format, flat);
@@ -215,7 +217,8 @@ impl KeyedText {
             let keys = text.values.keys().filter(|_| text.format.has_spring_keys());
             keys.flat_map(|key| prefixes(&key.path).map(|it| (&*key.profile, it))).collect()
         }
-        let (own, theirs) = (names(self), names(target));
+        let own = names(self);
+        let theirs = names(target);
         let spellings = theirs.difference(&own);
         let spellings: HashMap<_, _> = spellings
             .map(|(profile, path)| (path_hash((profile, camel_case(path))), *path))
@@ -233,12 +236,15 @@ impl KeyedText {
         for (new, old) in renamed {
             let Some(mut value) = self.values.remove(&old) else { continue };
             // Both spellings have the same dots.
-            let (mut parts, mut old_start, mut start) = (new.path.split('.'), 0, 0);
+            let mut parts = new.path.split('.');
+            let mut old_start = 0;
+            let mut start = 0;
             for KeyLevel { end, spelling } in &mut value.levels {
                 let old_name = slice(&old.path, old_start..*end);
                 let name =
                     Vec::from_iter(parts.by_ref().take(old_name.split('.').count())).join(".");
-                (old_start, *end) = (*end + 1, start + name.len());
+                old_start = *end + 1;
+                *end = start + name.len();
                 start = *end + 1;
                 if name != old_name {
                     *spelling = self.format.spell(&name);
@@ -301,7 +307,8 @@ fn applicable(
     definitions: Vec<KeyedValue>,
     profiles: &[String],
 ) -> BTreeMap<ProfileKey, KeyedValue> {
-    let (mut values, mut last_documents) = (BTreeMap::new(), HashMap::new());
+    let mut values = BTreeMap::new();
+    let mut last_documents = HashMap::new();
     for value in definitions.into_iter().rev() {
         let profile = profiles.get(value.document).map_or("", String::as_str);
         let key = ProfileKey { profile: profile.to_owned(), path: value.written_path.clone() };
@@ -318,7 +325,8 @@ fn applicable(
 /// Returns the last definition of each key in each document, in the order of the documents.
 fn group_values(format: DocumentFormat, flat: &FlatContent<'_>) -> Vec<KeyedValue> {
     let tree = flat.tree;
-    let (mut values, mut definitions) = (BTreeMap::new(), HashSet::new());
+    let mut values = BTreeMap::new();
+    let mut definitions = HashSet::new();
     for (index, value) in flat.values.iter().enumerate() {
         let names = names_of(flat, value);
         if names.is_empty() && value.path.is_empty() {
@@ -338,7 +346,8 @@ fn group_values(format: DocumentFormat, flat: &FlatContent<'_>) -> Vec<KeyedValu
             let inline = yaml_key.map(|it| inline_yaml(tree, it.value)).unwrap_or_default();
             *keyed = KeyedValue { document, written_path: path, levels, parts: Vec::new(), inline };
         }
-        let (path, text) = (value.path.clone(), canonical(format, value.scalar));
+        let path = value.path.clone();
+        let text = canonical(format, value.scalar);
         let span = tree.nodes.get(value.node).map(|(_, it)| it.span.clone()).unwrap_or_default();
         let value = value.scalar.value.to_string();
         keyed.parts.push(ValuePart { index, path, key_bytes, text, value, span });
@@ -383,7 +392,8 @@ fn levels(
     tree: &SourceTree<'_>,
     names: &[&FlatKey<'_>],
 ) -> (String, Vec<KeyLevel>) {
-    let (mut path, mut levels) = (String::new(), Vec::new());
+    let mut path = String::new();
+    let mut levels = Vec::new();
     for key in names {
         path = format.child_path(&path, key.name);
         let is_yaml = format == DocumentFormat::Yaml;

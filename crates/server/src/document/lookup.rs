@@ -330,7 +330,9 @@ fn new_key(
     if key.path.matches('[').count() > key.path.matches(']').count() {
         return Err(LookupError::Path);
     }
-    let (mut path, mut levels, mut is_enclosed) = (String::new(), Vec::new(), false);
+    let mut path = String::new();
+    let mut levels = Vec::new();
+    let mut is_enclosed = false;
     let names = key.path.split(|it| {
         is_enclosed ^= matches!(it, '"' | '[' | ']');
         it == '.' && !is_enclosed
@@ -407,8 +409,8 @@ fn set_item(
     literal: &str,
     value: &str,
 ) -> Result<String, LookupError> {
-    let (before, after) =
-        (slice(&target.text, ..old.part.span.start), slice(&target.text, old.part.span.end..));
+    let before = slice(&target.text, ..old.part.span.start);
+    let after = slice(&target.text, old.part.span.end..);
     let is_correct = |result: KeyedText| {
         let expected = scalars(target).map(|it| {
             (it.key, it.path, if it.part.index == old.part.index { value } else { &*it.part.value })

@@ -53,8 +53,10 @@ fn entry(
     let (SourceNode::Mapping(members), true) = (node, own.is_mapping()) else { return Some(own) };
     for &[key, value] in members.as_chunks().0 {
         let path = tree.format.child_path(&own.path, &tree.scalar(key)?.value);
-        let (key, mut child) = (&tree.nodes.get(key)?.1.span, entry(tree, code, value, path)?);
-        let (start, end) = (after_blanks(code, key.end), child.span.end);
+        let key = &tree.nodes.get(key)?.1.span;
+        let mut child = entry(tree, code, value, path)?;
+        let start = after_blanks(code, key.end);
+        let end = child.span.end;
         let is_below = slice(code, key.end..child.span.start).contains(LINE_BREAKS);
         if child.shape != EntryShape::Braces {
             child.body = (is_below && own.shape == EntryShape::Lines)

@@ -31,9 +31,12 @@ pub(super) fn read<'a>(
     text: &'a str,
     out: &mut ContentReading<'a>,
 ) -> Result<(), UnreadableContent> {
-    let (mut end, mut previous, mut result) = (0, "", Ok(()));
+    let mut end = 0;
+    let mut previous = "";
+    let mut result = Ok(());
     for line in logical_lines(text) {
-        let (at, first_end) = (line.span.start, line_end(text, line.span.start));
+        let at = line.span.start;
+        let first_end = line_end(text, line.span.start);
         if read_gap(text, end..at, out) || out.depth() == 0 {
             out.close(end);
             out.add(SourceNode::Mapping(Vec::new()), NodeLayout::new(EntryShape::Lines, at..at))?;
@@ -79,7 +82,8 @@ fn is_separator(line: &str) -> bool {
 /// Boot ignores a separator directly below a comment with the same mark, or above any comment.
 fn read_gap(text: &str, gap: Range<usize>, out: &mut ContentReading<'_>) -> bool {
     let all = || lines(slice(text, gap.clone())).map(|(at, line)| (gap.start + at, line));
-    let (mut separator, mut previous_mark) = (None, None);
+    let mut separator = None;
+    let mut previous_mark = None;
     for (at, line) in all() {
         if is_separator(line) && comment_mark(line) != previous_mark {
             separator = Some(at);

@@ -64,7 +64,8 @@ impl<'a> ContentReading<'a> {
         node: SourceNode<'a>,
         layout: impl Into<NodeLayout>,
     ) -> Result<(), UnreadableContent> {
-        let (layout, is_key): (NodeLayout, _) = (layout.into(), self.expects_key());
+        let layout: NodeLayout = layout.into();
+        let is_key = self.expects_key();
         let slot = self.next_slot(&node, layout.span.start);
         if let (Some(at), SourceNode::Scalar(_) | SourceNode::List(_)) = (slot.key_at, &node)
             && !self.skips_checks

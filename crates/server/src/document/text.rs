@@ -74,7 +74,8 @@ pub(super) fn blank(text: &str, comments: impl Iterator<Item = Range<usize>>) ->
 
 /// Removes the sorted `comments`, and the lines that have nothing else.
 pub(super) fn remove_comments(text: &str, comments: &[Range<usize>]) -> String {
-    let (mut result, mut at) = (String::new(), 0);
+    let mut result = String::new();
+    let mut at = 0;
     for comment in comments {
         result.push_str(slice(text, at..before_blanks(text, comment.start)));
         at = comment.end;
@@ -93,7 +94,8 @@ pub(super) fn keep_comments(old: &str, code: &str, new: &str) -> String {
     fn item(line: &str) -> &str {
         line.trim().trim_end_matches(',')
     }
-    let (mut comments, mut above) = (HashMap::new(), String::new());
+    let mut comments = HashMap::new();
+    let mut above = String::new();
     for (at, line) in lines(code) {
         let comment = reindent(slice(old, at + line.trim_end().len()..at + line.len()), "", "");
         let comment = comment.trim_end().to_owned();

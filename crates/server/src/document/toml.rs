@@ -65,7 +65,8 @@ fn add<'a>(
     item: DeValue<'a>,
     out: &mut ContentReading<'a>,
 ) -> Result<(), UnreadableContent> {
-    let (Range { start, end }, source) = (span.clone(), slice(text, span.clone()));
+    let Range { start, end } = span.clone();
+    let source = slice(text, span.clone());
     if let DeValue::Table(table) = item {
         out.add(SourceNode::Mapping(Vec::new()), span)?;
         let mut fields: Vec<_> = table.into_iter().collect();

@@ -197,7 +197,8 @@ impl<'a> SourceTree<'a> {
     pub(super) fn close(&mut self, end: usize) -> Option<&mut NodeLayout> {
         let is_open_ended = self.nodes.last()?.1.is_open_ended;
         let (_, layout) = self.nodes.get_mut(self.open.pop()?)?;
-        (layout.span, layout.is_open_ended) = (layout.span.start.min(end)..end, is_open_ended);
+        layout.span = layout.span.start.min(end)..end;
+        layout.is_open_ended = is_open_ended;
         Some(layout)
     }
 }

@@ -84,7 +84,8 @@ pub(super) fn check(text: &str, memory: usize) -> Result<(), SyntaxError> {
         let limit = format_args!("a namespace exceeds the limit of {MAX_NAMESPACE_BYTES} bytes");
         return Err(SyntaxError::over_limit("XML", limit));
     }
-    let (mut steps, max_steps) = (0, (memory >> 20) * STEPS_PER_MIB);
+    let mut steps = 0;
+    let max_steps = (memory >> 20) * STEPS_PER_MIB;
     let mut reader = reader(text);
     let mut depth = 0;
     let cause = |reason: String, at: TextPosition| {
@@ -160,7 +161,8 @@ pub(super) fn read(text: &str, findings: &mut Findings) -> Result<(), Unreadable
     let mut reader = reader(text);
     let mut cursor = XmlCursor { rest: text.char_indices(), position: (0, 0) };
     let mut parents = Vec::new();
-    let (mut has_text, mut comment_at) = (false, None);
+    let mut has_text = false;
+    let mut comment_at = None;
     loop {
         let event = reader.next().map_err(malformed)?;
         let at = cursor.advance(reader.position());
@@ -178,10 +180,12 @@ pub(super) fn read(text: &str, findings: &mut Findings) -> Result<(), Unreadable
                 }
             }
             parents.push(at);
-            (has_text, comment_at) = (false, None);
+            has_text = false;
+            comment_at = None;
         } else if matches!(event, XmlEvent::EndElement { .. }) {
             parents.pop();
-            (has_text, comment_at) = (false, None);
+            has_text = false;
+            comment_at = None;
         } else if let XmlEvent::Characters(characters) = &event {
             findings.add(at, value::text(characters.trim_ascii()));
             if let Some(at) = comment_at.take() {

@@ -86,8 +86,10 @@ pub(super) fn read<'a>(
 
 impl<'a> YamlWalk<'a, '_> {
     fn node(&mut self, event: Event<'a>, span: Span) -> Result<(), UnreadableContent> {
-        let (range, anchor) = (span.byte_range().unwrap_or_default(), event.anchor_id());
-        let (at, is_key) = (range.start, self.out.expects_key());
+        let range = span.byte_range().unwrap_or_default();
+        let anchor = event.anchor_id();
+        let at = range.start;
+        let is_key = self.out.expects_key();
         if self.parents.len() == MAX_DEPTH + 1 {
             self.out.findings.add(at, Pitfall::TooDeep);
         }
@@ -169,7 +171,8 @@ impl<'a> YamlWalk<'a, '_> {
         span: Range<usize>,
         has_anchor: bool,
     ) -> (SourceScalar<'a>, NodeLayout) {
-        let (text, source) = (self.text, slice(self.text, span.clone()));
+        let text = self.text;
+        let source = slice(self.text, span.clone());
         // The parser reports an omitted value as `~`, with the span of a neighboring token.
         if style == ScalarStyle::Plain && (value.is_empty() || value == "~" && source != "~") {
             self.check_omitted(span.start, has_anchor);
@@ -271,7 +274,8 @@ impl<'a> YamlWalk<'a, '_> {
     }
 
     fn check_source(&mut self, range: Range<usize>, style: ScalarStyle, is_key: bool) {
-        let (at, source) = (range.start, self.text.get(range.clone()).unwrap_or_default());
+        let at = range.start;
+        let source = self.text.get(range.clone()).unwrap_or_default();
         self.check_gap(at);
         self.checked = range.end;
         match style {
@@ -306,7 +310,8 @@ impl<'a> YamlWalk<'a, '_> {
             return;
         }
         for (offset, line) in lines(gap) {
-            let (at, code) = (self.checked + offset, line.split('#').next().unwrap_or_default());
+            let at = self.checked + offset;
+            let code = line.split('#').next().unwrap_or_default();
             if let Some(tab) = code.find('\t') {
                 self.out.findings.add(at + tab, Pitfall::Tab);
             }

@@ -226,7 +226,8 @@ async fn sweep_once(node: &Node) -> bool {
     if count == 0 {
         return false;
     }
-    let (subject, deadline) = (Subject::Changes(count), Instant::now() + SWEEP_TIMEOUT);
+    let subject = Subject::Changes(count);
+    let deadline = Instant::now() + SWEEP_TIMEOUT;
     match propose(node, subject, Command::KvTransaction(writes), deadline).await {
         Ok(_) => {
             tracing::debug!(count, "removed expired locks");
@@ -273,7 +274,8 @@ mod tests {
     fn locks_that_expired_long_ago_are_removed() {
         let mut state = State::default();
         let mut apply = |revision, time, writes| {
-            let (id, command) = (ProposalId::default(), Command::KvTransaction(writes));
+            let id = ProposalId::default();
+            let command = Command::KvTransaction(writes);
             let applied = state
                 .apply(Revision(revision), &Proposal { id, time: Timestamp::at(time), command });
             (applied.reply.outcome, state.clone())
@@ -287,7 +289,8 @@ mod tests {
             }
         };
         let (_, state) = apply(1, 0, vec![take("a", 1), take("b", 1000), take("c", 1)]);
-        let (early, now) = (MonotonicTime(600_000), MonotonicTime(600_001));
+        let early = MonotonicTime(600_000);
+        let now = MonotonicTime(600_001);
         assert_eq!(expired_removals(&state, early), []);
         let writes = expired_removals(&state, now);
         let names: Vec<_> = writes.iter().map(|write| &*write.key.name).collect();

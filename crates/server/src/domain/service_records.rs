@@ -49,7 +49,8 @@ impl Cluster {
 
 impl Default for Cluster {
     fn default() -> Self {
-        let (checker, metadata) = (Checker::default(), Metadata::default());
+        let checker = Checker::default();
+        let metadata = Metadata::default();
         Self {
             check_port: 80,
             uses_instance_port: true,
@@ -362,13 +363,15 @@ pub(crate) fn snapshot_in(
         for it in &mut all {
             let kv_key = override_key(key, &it.ip, it.port, it.cluster());
             if let Some(Versioned { value, .. }) = instance_override(state, &kv_key) {
-                (it.enabled, it.weight) = (value.enables(it.enabled), value.weight);
+                it.enabled = value.enables(it.enabled);
+                it.weight = value.weight;
                 it.metadata = it.metadata.with(&value.metadata);
             }
             it.enabled &= state.kv_entry(&hold_key(&kv_key)).is_none();
         }
     }
-    let (changed, refreshed_ms) = (view.changed, view.refreshed_ms);
+    let changed = view.changed;
+    let refreshed_ms = view.refreshed_ms;
     let key = key.clone();
     Service { key, changed, refreshed_ms, settings: stored, instances: all, is_ephemeral, exists }
 }

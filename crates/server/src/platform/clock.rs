@@ -18,7 +18,8 @@ pub(crate) fn follow_cluster(date: WallClock) {
 pub fn unix_ms() -> u64 {
     // Every request needs the date, which is behind a lock. A thread reads it once per millisecond.
     thread_local!(static LAST: Cell<(u64, u64)> = const { Cell::new((u64::MAX, 0)) });
-    let (now, (read_at, mut date)) = (system_ms(), LAST.get());
+    let now = system_ms();
+    let (read_at, mut date) = LAST.get();
     if now != read_at {
         date = CLUSTER_DATE.get().map_or(now, WallClock::read);
         LAST.set((now, date));

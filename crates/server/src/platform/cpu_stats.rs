@@ -54,7 +54,8 @@ impl CpuUsage {
             return;
         };
         let mut last = self.0.lock();
-        let (all, idle) = (now.all - last.0.all, now.idle - last.0.idle);
+        let all = now.all - last.0.all;
+        let idle = now.idle - last.0.idle;
         if all > 0.0 {
             *last = (now, 1.0 - idle / all);
         }

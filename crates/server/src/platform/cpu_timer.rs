@@ -34,7 +34,8 @@ mod tests {
 
     #[test]
     fn timer_counts_work_but_not_waiting() {
-        let (timer, limit) = (CpuTimer::start(), Duration::from_millis(100));
+        let timer = CpuTimer::start();
+        let limit = Duration::from_millis(100);
         std::thread::sleep(2 * limit);
         assert!(!timer.exceeds(limit));
         while !timer.exceeds(limit) {

@@ -161,7 +161,8 @@ mod tests {
         let queue = FairQueue::new("jobs", QueueSize { slots: 1, places: 70 });
         let start = Instant::now();
         let run = async |name| {
-            let (job, wait) = (QueueSize { slots: 1, places: 1 }, Duration::from_millis(8500));
+            let job = QueueSize { slots: 1, places: 1 };
+            let wait = Duration::from_millis(8500);
             let _slot = queue.enter(|| Tenant::namespace(name), job, start + wait).await?;
             sleep(Duration::from_secs(1)).await;
             Some(start.elapsed().as_secs())

@@ -83,7 +83,9 @@ fn parse_line(line: &str) -> Result<EncryptionKey, KeyLineProblem> {
 
 fn parse(bytes: Vec<u8>) -> Result<Vec<EncryptionKey>, KeyFileProblem> {
     let text = decode_text(bytes).map_err(|_| KeyFileProblem::NotText)?;
-    let (mut keys, mut ids, mut checks) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut keys = Vec::new();
+    let mut ids = BTreeSet::new();
+    let mut checks = BTreeSet::new();
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.split('#').next().unwrap_or_default();
         if line.trim().is_empty() {
@@ -183,7 +185,8 @@ mod tests {
 
     #[test]
     fn key_file_is_accepted_as_editors_save_it() {
-        let (a, b) = (encoded(1), encoded(2));
+        let a = encoded(1);
+        let b = encoded(2);
         let plain = format!("k1 {a}\nk2 {b}");
         let utf16 = "\u{feff}".encode_utf16().chain(plain.encode_utf16());
         let fingerprints = |bytes| -> Vec<_> {
@@ -202,7 +205,8 @@ mod tests {
 
     #[test]
     fn key_file_error_names_line_without_quoting_key() {
-        let (a, b) = (encoded(1), encoded(2));
+        let a = encoded(1);
+        let b = encoded(2);
         for (text, expected) in [
             ("# none\n".to_owned(), "has no key"),
             ("\0\u{1}".to_owned(), "not a text file"),

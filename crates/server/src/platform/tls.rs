@@ -61,7 +61,8 @@ struct Acceptors {
 
 impl Acceptors {
     fn new(content: &TlsFiles) -> Result<Self, TlsFileError> {
-        let (http, mut grpc) = (content.server_config(b"http/1.1")?, content.server_config(b"h2")?);
+        let http = content.server_config(b"http/1.1")?;
+        let mut grpc = content.server_config(b"h2")?;
         // A gRPC client reconnects to another node or process, which cannot resume its session.
         grpc.send_tls13_tickets = 0;
         Ok(Self { http: Arc::new(http).into(), grpc: Arc::new(grpc).into() })

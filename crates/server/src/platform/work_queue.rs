@@ -119,10 +119,12 @@ impl WorkSlot {
         self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WorkError> {
-        let (caller, work) = (Handle::current(), request_tenant::in_thread(work));
+        let caller = Handle::current();
+        let work = request_tenant::in_thread(work);
         let pool = self.pool.map_or(&caller, Runtime::handle).clone();
         let job = pool.spawn_blocking(move || {
-            let (_slot, _context) = (self, caller.enter());
+            let _slot = self;
+            let _context = caller.enter();
             work()
         });
         job.await.map_err(|_| WorkError::Interrupted)

@@ -154,7 +154,8 @@ impl SettingsReader {
         match u16::try_from(port) {
             Ok(port) if port > 0 => http.with_port(port),
             Ok(_) | Err(_) => {
-                let (taken, sign) = (http.port(), if step < 0 { '-' } else { '+' });
+                let taken = http.port();
+                let sign = if step < 0 { '-' } else { '+' };
                 let step = step.unsigned_abs();
                 let reason = format!(
                     "must be set, because the default port (http_listen port {taken} {sign} \

@@ -16,7 +16,8 @@ const GIB: u64 = 1024 * MIB;
 /// The value is malformed or outside `allowed`.
 pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u64, ValueError> {
     let invalid = || {
-        let (min, max) = (format_size(*allowed.start()), format_size(*allowed.end()));
+        let min = format_size(*allowed.start());
+        let max = format_size(*allowed.end());
         ValueError::Size { text: text.to_owned(), min, max }
     };
     let (number, unit) = number_and_unit(text).ok_or_else(invalid)?;
@@ -36,7 +37,8 @@ pub(crate) fn size_bytes(text: &str, allowed: &RangeInclusive<u64>) -> Result<u6
 /// The value is malformed or outside `allowed`.
 pub fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result<Duration, ValueError> {
     let invalid = || {
-        let (min, max) = (format_duration(*allowed.start()), format_duration(*allowed.end()));
+        let min = format_duration(*allowed.start());
+        let max = format_duration(*allowed.end());
         ValueError::Duration { text: text.to_owned(), min, max }
     };
     let milliseconds = match number_and_unit(text) {

@@ -66,7 +66,8 @@ impl PollLine {
     /// Logs a poll that ended because `key` changed. `since` is the time since that change was
     /// queued for notification. The line includes the namespace only if the client sent one.
     pub(crate) fn in_advance(&self, since: Duration, key: &GroupKey, has_namespace: bool) {
-        let (data_id, group) = (key.data_id(), key.group());
+        let data_id = key.data_id();
+        let group = key.group();
         if has_namespace {
             self.write(since, "in-advance", &format_args!("|{key}"));
         } else {
@@ -91,7 +92,8 @@ pub(crate) struct RequestLine<'a> {
 impl RequestLine<'_> {
     fn write(&self, returned: &str, verb: &str, md5: &dyn Display) {
         let Self { elapsed, ip, key, tenant, app } = self;
-        let (data_id, group) = (key.data_id(), key.group());
+        let data_id = key.data_id();
+        let group = key.group();
         let app = app.unwrap_or("null");
         info!(
             target: CLIENT,
@@ -138,7 +140,8 @@ impl PersistLine<'_> {
     fn write(&self, handled_by: &str, event: &str, md5: &dyn Display) {
         let Self { self_ip, key, tenant, app, at_ms } = self;
         let tenant = if tenant.trim().is_empty() { "null" } else { tenant };
-        let (data_id, group) = (key.data_id(), key.group());
+        let data_id = key.data_id();
+        let group = key.group();
         let app = app.unwrap_or("null");
         info!(
             target: TRACE,

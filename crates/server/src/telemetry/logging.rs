@@ -84,7 +84,8 @@ impl ProcessOutput {
         let stderr = OutputQueue::start(io::stderr(), DROPPED_LINES.clone())?;
         let queues = (Arc::clone(&stdout), Arc::clone(&stderr));
         std::panic::set_hook(Box::new(move |panic| {
-            let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+            let thread = std::thread::current();
+            let backtrace = Backtrace::capture();
             let mut text = format!("thread '{}' {panic}\n", thread.name().unwrap_or("unnamed"));
             if backtrace.status() == BacktraceStatus::Captured {
                 text.push_str(&backtrace.to_string());
@@ -286,8 +287,10 @@ mod tests {
         ] {
             assert_eq!(on(settings, &[]), expected, "{settings:?}");
         }
-        let (client, server) = ("config-client-request", "quorate");
-        let (info, off) = (LevelFilter::INFO, LevelFilter::OFF);
+        let client = "config-client-request";
+        let server = "quorate";
+        let info = LevelFilter::INFO;
+        let off = LevelFilter::OFF;
         assert_eq!(on("info", &[(client, info)]), (true, true, false));
         assert_eq!(on("warn", &[(server, info)]), (true, false, false));
         assert_eq!(on("config-client-request=info", &[(client, off)]), (false, false, false));

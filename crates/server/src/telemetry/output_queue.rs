@@ -60,7 +60,8 @@ impl OutputQueue {
     /// Waits until the queued lines are written, for at most `timeout`. Also returns once a write has
     /// been blocked for `stall`, so an output that has already stalled causes no further delay.
     pub(super) fn flush(&self, timeout: Duration, stall: Duration) {
-        let (deadline, mut state) = (Instant::now() + timeout, self.state.lock());
+        let deadline = Instant::now() + timeout;
+        let mut state = self.state.lock();
         while state.writing_since.is_some() || !state.lines.is_empty() {
             let until = deadline.min(state.writing_since.unwrap_or_else(Instant::now) + stall);
             if until <= Instant::now() {

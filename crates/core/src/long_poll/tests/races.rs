@@ -35,7 +35,8 @@ fn poll_misses_no_change_when_racing_with_publish() {
         let mut pollers = JoinSet::new();
         for number in 0..4 * POLLERS {
             let key_index = usize::try_from(number % 4).expect("small");
-            let (node, started) = (Arc::clone(&node), Arc::clone(&started));
+            let node = Arc::clone(&node);
+            let started = Arc::clone(&started);
             pollers.spawn(async move {
                 let mut wakeups = 0_u64;
                 for client_version in 0..LAST {

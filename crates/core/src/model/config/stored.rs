@@ -26,7 +26,8 @@ impl<'a> BorrowedConfig<'a> {
     pub(crate) fn parse(datum: &'a [u8]) -> Option<Self> {
         let [content, md5, content_type, version, created, written, modified, metadata] =
             fields::split(datum)?;
-        let (content, metadata) = (content.as_bytes()?, metadata.as_message()?);
+        let content = content.as_bytes()?;
+        let metadata = metadata.as_message()?;
         let mut strings = fields::split::<METADATA_FIELDS>(metadata)?;
         for field in &mut strings {
             *field = WireField::string(field.as_str()?);

@@ -107,7 +107,8 @@ impl<'a> HistorySummary<'a> {
         for number in [self.operation.code(), cause] {
             buffer.extend_from_slice(&number.to_be_bytes());
         }
-        let (written, version) = (self.payload_revision.0, self.payload_version);
+        let written = self.payload_revision.0;
+        let version = self.payload_version;
         for number in [self.id, cause_of, self.revision.0, self.time.0, written, version] {
             buffer.extend_from_slice(&number.to_be_bytes());
         }

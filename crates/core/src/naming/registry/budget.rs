@@ -101,7 +101,8 @@ impl RegistryBudget {
 
     /// Counts a record. `others` is the number of other records of its service.
     pub(super) fn add(&mut self, record: &Registration, others: usize) {
-        let (bytes, service) = (record.bytes(), if others == 0 { SERVICE_BYTES } else { 0 });
+        let bytes = record.bytes();
+        let service = if others == 0 { SERVICE_BYTES } else { 0 };
         let mut added = NamespaceMemory { current: service, all: service + bytes };
         let mut freed = NamespaceMemory::default();
         if let Some(hash) = address_hash(&record.service, record.data.instances()) {
@@ -159,8 +160,8 @@ impl Registry {
             current: (before.current + added).saturating_sub(address.map_or(0, |it| it.bytes)),
             all: (before.all + added).saturating_sub(replaced),
         };
-        let (growth, capacity) =
-            (after.charge().saturating_sub(before.charge()), usage.capacity(budget));
+        let growth = after.charge().saturating_sub(before.charge());
+        let capacity = usage.capacity(budget);
         growth == 0 || usage.guard.admit(capacity, &usage.charges, &tenant, growth)
     }
 

@@ -112,7 +112,8 @@ impl SuspectQueue {
     }
 
     fn take(&mut self, max: usize) -> Vec<(ServiceKey, Option<u64>)> {
-        let (mut taken, share) = (Vec::new(), (max / self.turns.len().max(1)).max(1));
+        let mut taken = Vec::new();
+        let share = (max / self.turns.len().max(1)).max(1);
         while taken.len() < max
             && let Some(namespace) = self.turns.pop_front()
             && let Some(services) = self.by_namespace.get_mut(&namespace)
@@ -149,7 +150,8 @@ impl RegistryState {
         cause: ChangeCause,
     ) {
         if self.journal.admits(service, cause) {
-            let (time_ms, client) = (self.wall_ms.read(), client.cloned());
+            let time_ms = self.wall_ms.read();
+            let client = client.cloned();
             let entry = JournalEntry { time_ms, address, client, effect, cause };
             let counts = self.journal.count_for(cause);
             counts.total += 1;

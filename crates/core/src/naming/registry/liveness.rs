@@ -300,7 +300,8 @@ impl Registry {
             let me = contents.local_set;
             let Some(record) = contents.record(service, &client, me) else { return };
             let RecordData::Live(instances) = record.data.clone() else { return };
-            let (version, timestamp) = (record.version, record.timestamp);
+            let version = record.version;
+            let timestamp = record.timestamp;
             if let Some(last_heartbeat) = contents.own_record(version).map(|it| it.last_heartbeat) {
                 // Writing a new record schedules a new check and cancels the old one.
                 contents.write_own(

@@ -191,7 +191,9 @@ impl RegistryState {
         // is allowed. The requesting node may then keep records whose tombstones were already
         // purged, but it detects that by the digest and requests a full sync.
         let since = if since > set.version { 0 } else { since };
-        let (mut records, mut instances, mut bytes) = (Vec::new(), 0, 0);
+        let mut records = Vec::new();
+        let mut instances = 0;
+        let mut bytes = 0;
         let mut is_last = true;
         for record in set.by_version.range(since + 1..).map(|(_, record)| record) {
             if records.len() >= MAX_DELTA_RECORDS

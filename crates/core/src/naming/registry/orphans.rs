@@ -182,7 +182,8 @@ impl RegistryState {
         self.remove_lost(service, id, &expired);
         if !connection_records.is_empty() {
             let sets = self.instance_sets(service);
-            let (lost, all) = (sets.iter().filter(|set| **set == id).count(), sets.len());
+            let lost = sets.iter().filter(|set| **set == id).count();
+            let all = sets.len();
             // Count all unreachable nodes together, or each could stay below the threshold.
             let orphaned = sets.iter().filter(|set| self.is_orphaned(**set)).count();
             if lost > 0 && orphaned * 100 > all * policy.protect_percent && !is_expired {
@@ -205,7 +206,8 @@ impl RegistryState {
         let listed = self.addresses(service).into_iter().filter(|(_, (_, _, set, _))| *set == id);
         let mut listed: BTreeSet<_> = listed.map(|(address, _)| address).collect();
         for record in records {
-            let (client, cause) = (Some(&record.client), ChangeCause::NodeLost);
+            let client = Some(&record.client);
+            let cause = ChangeCause::NodeLost;
             let addresses = record.data.instances().iter().map(Instance::instance_address);
             for address in addresses.filter(|address| listed.remove(address)) {
                 self.journal_change(service, client, address, ChangeEffect::Removed, cause);

@@ -148,7 +148,8 @@ impl Registry {
                     let timestamp = match state.orphan_timestamp_at(service, address) {
                         Some(timestamp) => {
                             if let Some(cause) = cause {
-                                let (address, removed) = (address.clone(), ChangeEffect::Removed);
+                                let address = address.clone();
+                                let removed = ChangeEffect::Removed;
                                 state.journal_change(
                                     service,
                                     Some(client),

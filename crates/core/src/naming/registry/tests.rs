@@ -80,7 +80,8 @@ impl TestCluster {
 
     /// Fully syncs node `to` from node `from`, and forwards the heartbeats queued for `from`.
     fn pull(&self, to: usize, from: usize) {
-        let (to, from) = (&self.nodes[to], &self.nodes[from]);
+        let to = &self.nodes[to];
+        let from = &self.nodes[from];
         let me = from.local_set();
         from.apply_forwarded_heartbeats(me, &to.take_pending_heartbeats(me), None, self.now);
         for _ in 0..100 {
@@ -257,7 +258,8 @@ async fn instance_stays_visible_after_takeover_when_only_old_owner_is_reachable(
 #[tokio::test]
 async fn client_is_superseded_when_all_its_instances_register_elsewhere() {
     let cluster = TestCluster::new(2);
-    let (old, new) = (ClientId::for_connection("old"), ClientId::for_connection("new"));
+    let old = ClientId::for_connection("old");
+    let new = ClientId::for_connection("new");
     let both = [instance(80), instance(81)];
     cluster.nodes[0].register(&service("s"), &old, both.clone().into(), cluster.now);
     let succeeded = || {
@@ -350,7 +352,8 @@ async fn reconnected_client_can_deregister_orphaned_instance() {
         cluster.now,
     );
     cluster.pull_all();
-    let (new, address) = (ClientId::for_connection("new"), instance(80).instance_address());
+    let new = ClientId::for_connection("new");
+    let address = instance(80).instance_address();
     let deregister =
         || cluster.nodes[1].deregister(&service("s"), &new, Some(&address), cluster.now);
     assert_eq!(deregister(), None, "another client's live instance must stay");

@@ -37,7 +37,8 @@ pub(super) const SLED_LOG: &str = "db";
 /// release.
 #[must_use]
 pub fn store_dir(root: &Path) -> PathBuf {
-    let (store, log) = (root.join(STORE_DIR), root.join(SLED_LOG));
+    let store = root.join(STORE_DIR);
+    let log = root.join(SLED_LOG);
     if log.exists() { root.to_path_buf() } else { store }
 }
 
@@ -50,8 +51,9 @@ pub fn migrate_layout(root: &Path) -> io::Result<PathBuf> {
     for leftover in [rebuild_dir(root), retired(root), open_attempts_file(root)] {
         discard(&leftover)?;
     }
-    let (store, moving, log) =
-        (root.join(STORE_DIR), root.join(MIGRATION_DIR), root.join(SLED_LOG));
+    let store = root.join(STORE_DIR);
+    let moving = root.join(MIGRATION_DIR);
+    let log = root.join(SLED_LOG);
     if log.exists() {
         fs::create_dir_all(&moving)?;
         for entry in fs::read_dir(root)? {

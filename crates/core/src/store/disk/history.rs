@@ -106,7 +106,8 @@ pub(super) fn read(
     floor_id: u64,
     keys: &Keys,
 ) -> Result<(Vec<Arc<HistoryEntry>>, bool), StorageError> {
-    let (mut entries, mut is_at_end) = (BTreeMap::new(), false);
+    let mut entries = BTreeMap::new();
+    let mut is_at_end = false;
     let files = files(dir)?;
     let newest = files.last().map(|(number, _)| *number);
     for (number, path) in files {
@@ -166,7 +167,8 @@ impl HistoryFiles {
         keys: HistoryKeys,
     ) -> Result<Self, StorageError> {
         directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
-        let (mut live, mut live_bytes) = (IdMap::default(), 0);
+        let mut live = IdMap::default();
+        let mut live_bytes = 0;
         let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
         // `validated` becomes the (file number, offset) at which the last live record ends. Loading
         // already checked everything before it, so only the rest is read again.
@@ -175,7 +177,8 @@ impl HistoryFiles {
             let location = entry.location().ok_or(StorageError::Malformed(
                 "history: an entry has no location in this store",
             ))?;
-            let (file, bytes) = (location.file.number, location.bytes);
+            let file = location.file.number;
+            let bytes = location.bytes;
             validated = validated.max((file, location.end()));
             live_bytes += u64::from(bytes);
             live.insert(entry.id, LiveEntry { entry, bytes, file });

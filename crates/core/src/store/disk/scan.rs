@@ -50,7 +50,9 @@ fn send_slice(
     max_bytes: u64,
     groups: &SyncSender<Group>,
 ) -> Result<Option<IVec>, StorageError> {
-    let (mut group, mut group_bytes, mut slice_bytes) = (Vec::new(), 0, 0);
+    let mut group = Vec::new();
+    let mut group_bytes = 0;
+    let mut slice_bytes = 0;
     let mut last = None;
     for entry in db.range((Bound::Excluded(after), Bound::Unbounded)) {
         let (key, value) = entry?;
@@ -93,10 +95,12 @@ impl Scan {
         let scan = move || {
             let scanned = catch_sled_panic(|| {
                 // The empty key sorts first and is unused.
-                let (mut db, mut after) = (db, IVec::default());
+                let mut db = db;
+                let mut after = IVec::default();
                 while let Some(last) = send_slice(&db, after, slices.take(), &sender)? {
                     drop(db);
-                    (db, after) = (open_db(dir, options)?, last);
+                    db = open_db(dir, options)?;
+                    after = last;
                 }
                 Ok(())
             });

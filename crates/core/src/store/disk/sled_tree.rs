@@ -192,8 +192,8 @@ impl SledTree {
 
     /// Returns how urgently [`Self::compact_step`] needs to run.
     pub(super) fn compaction_need(&self) -> CompactionNeed {
-        let (bytes, max_bytes) =
-            (self.history_files.bytes(), self.history_files.compaction_threshold());
+        let bytes = self.history_files.bytes();
+        let max_bytes = self.history_files.compaction_threshold();
         if bytes > max_bytes + OVERDUE_BYTES {
             CompactionNeed::Overdue
         } else if bytes > max_bytes || self.history_files.has_unlinked_files() {

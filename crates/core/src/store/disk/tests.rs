@@ -31,7 +31,8 @@ use crate::file_io::slow_delete;
 use crate::store::State;
 
 fn options() -> DiskOptions {
-    let (linger, merge_time) = (Duration::from_millis(2), Duration::from_millis(10));
+    let linger = Duration::from_millis(2);
+    let merge_time = Duration::from_millis(10);
     DiskOptions { linger, merge_time, ..DiskOptions::default() }
 }
 
@@ -126,7 +127,8 @@ proptest! {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = temp_dir.path().join("sled");
         let mut tree = SledTree::create(&dir, &options()).unwrap();
-        let (mut source, mut before) = (BatchSource::default(), State::default());
+        let mut source = BatchSource::default();
+        let mut before = State::default();
         // Write the first two diffs in several sled batches each, and the last diff in one.
         for (commands, merge_bytes) in [(first, 125), (second, 1250), (third, u64::MAX)] {
             for command in commands {

@@ -261,7 +261,8 @@ impl<'a, R: Read> Reader<'a, R> {
         let data = self
             .block(MAX_HEADER_BYTES)?
             .ok_or_else(|| self.corrupt(SnapshotCorruption::MissingHeader))?;
-        let (data, key) = (Bytes::from(data), encryption.as_ref().map(|it| it.key.clone()));
+        let data = Bytes::from(data);
+        let key = encryption.as_ref().map(|it| it.key.clone());
         let header = SnapshotFileHeader::decode(data.clone(), key)
             .map_err(|_| self.corrupt(SnapshotCorruption::InvalidHeader))?;
         Ok(FileHeaders { header, data, encryption })

@@ -67,7 +67,8 @@ proptest! {
     fn snapshot_round_trips(commands in prop::collection::vec(command(), 0..60)) {
         let state = state_after(commands);
         let temp_dir = tempfile::tempdir().unwrap();
-        let (tmp, path) = (temp_dir.path().join("a.tmp"), temp_dir.path().join("a.snap"));
+        let tmp = temp_dir.path().join("a.tmp");
+        let path = temp_dir.path().join("a.snap");
         let info = write(&state, u64::MAX, &tmp, |_| Ok(())).unwrap();
         finish_rename(&tmp, &path).unwrap();
         let (got, got_info) = read(&path).unwrap();
@@ -136,7 +137,8 @@ fn read_rejects_blocks_from_another_file() {
     let state = |seed: u64| {
         state_after((0..4).map(|n| publish(n, noise(seed + u64::from(n), 900_000))).collect())
     };
-    let (one, two) = (snapshot_bytes(&state(1)), snapshot_bytes(&state(9)));
+    let one = snapshot_bytes(&state(1));
+    let two = snapshot_bytes(&state(9));
     assert_eq!(one.len(), two.len());
     let length = |bytes: &[u8], at: usize| {
         9 + usize::try_from(u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap())).unwrap()
@@ -214,9 +216,11 @@ fn state_with_row_at_block_end(gap: usize, content_bytes: usize) -> State {
 
 /// Returns the uncompressed size of a file's largest block.
 fn longest_block(file: &[u8]) -> usize {
-    let (mut rest, mut longest) = (&file[12..], 0);
+    let mut rest = &file[12..];
+    let mut longest = 0;
     while let length @ 1.. = u32::from_le_bytes(rest[..4].try_into().unwrap()) as usize {
-        let (data, is_compressed) = (&rest[9..9 + length], rest[8] == 1);
+        let data = &rest[9..9 + length];
+        let is_compressed = rest[8] == 1;
         longest =
             longest.max(if is_compressed { zstd::decode_all(data).unwrap().len() } else { length });
         rest = &rest[9 + length..];

@@ -118,7 +118,8 @@ impl State {
         prepared_configs: &mut PreparedConfigs,
     ) -> Applied {
         let stored = self.configs.get_key_value_mut(&publish.key);
-        let (before, time) = (stored.as_ref().map(|(_, before)| &**before), self.header.time);
+        let before = stored.as_ref().map(|(_, before)| &**before);
+        let time = self.header.time;
         let (entry, reply) = config::publish(before, publish, prepared_configs, revision, time);
         let Some(entry) = entry else {
             return Applied { reply, ..Applied::default() };

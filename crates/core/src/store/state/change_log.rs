@@ -82,7 +82,8 @@ impl State {
 
     /// Returns the entries that the selected namespaces may have lost.
     pub fn history_loss(&self, selects: impl Fn(&str) -> bool) -> HistoryLoss {
-        let (index, floor) = (&self.history_index, self.history_floor());
+        let index = &self.history_index;
+        let floor = self.history_floor();
         let removed_id = if self.has_namespace_floors() { floor.id } else { index.last_id() };
         index.losses.merged(HistoryLoss { floor, ..HistoryLoss::up_to(removed_id) }, selects)
     }
@@ -135,7 +136,8 @@ impl State {
     /// Iterates over the history entries written after a revision, oldest first.
     pub fn history_after(&self, revision: Revision) -> impl Iterator<Item = &Arc<HistoryEntry>> {
         // Revisions never decrease with the ID, so a binary search over the IDs finds the start.
-        let (mut low, mut high) = (0, self.history_index.last_id() + 1);
+        let mut low = 0;
+        let mut high = self.history_index.last_id() + 1;
         while low < high {
             let middle = low.midpoint(high);
             match self.history_index.from(middle).next() {

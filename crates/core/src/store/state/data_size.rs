@@ -240,7 +240,8 @@ struct GrowthEstimate<'a> {
 
 impl GrowthEstimate<'_> {
     fn record(&mut self, tenant: Tenant, kind: GrowthKind, before: u64, after: u64) {
-        let (added, freed) = (after.saturating_sub(before), before.saturating_sub(after));
+        let added = after.saturating_sub(before);
+        let freed = before.saturating_sub(after);
         let kind = if added == 0 { GrowthKind::Repair } else { kind };
         if let Some(sum) = self.growth.iter_mut().rfind(|it| it.tenant == tenant) {
             sum.kind = sum.kind.min(kind);
@@ -286,7 +287,8 @@ impl GrowthEstimate<'_> {
     }
 
     fn publish_gray(&mut self, publish: &PublishGray) {
-        let (key, name) = (&publish.key, publish.rule.release_name());
+        let key = &publish.key;
+        let name = publish.rule.release_name();
         let before = self.state.gray_releases(key).and_then(|all| all.get(&name)).map(|it| &**it);
         let after = GrayRelease::next(before, publish, Revision::default(), LogTime::default());
         let before = before.map_or(0, |it| gray_size(key, it));
@@ -302,7 +304,8 @@ impl GrowthEstimate<'_> {
     fn kv(&mut self, writes: &[KvOp], allowance: u64) {
         let writes = writes.iter().filter(|write| write.mutation != Mutation::Keep);
         let last: BTreeMap<_, _> = writes.map(|write| (&write.key, &write.mutation)).collect();
-        let (state, mut size) = (self.state, self.state.size.clone());
+        let state = self.state;
+        let mut size = self.state.size.clone();
         for (key, mutation) in last {
             let stored = state.kv_entries.get(key).map(|it| &it.value);
             let written = match mutation {

@@ -61,7 +61,8 @@ fn expiry_ignores_wall_clock_jumps() {
     assert!(fixture.try_lock(BASE_TIME + 60_000, BASE_TIME + 60_000), "the TTL has passed");
     assert!(!fixture.try_lock(BASE_TIME - HOUR, BASE_TIME + 119_999), "an hour behind");
     assert!(fixture.try_lock(BASE_TIME - HOUR, BASE_TIME + 120_000), "the TTL has passed");
-    let (read, header) = (fixture.reload(), fixture.state.header());
+    let read = fixture.reload();
+    let header = fixture.state.header();
     assert_eq!(
         (header.time, header.monotonic),
         (LogTime(BASE_TIME - HOUR), MonotonicTime(BASE_TIME + 120_000))

@@ -23,7 +23,8 @@ proptest! {
     fn growth_of_publish_matches_apply(steps in prop::collection::vec(step(), 0..60)) {
         let mut state = State::default();
         for command in proposals(&steps).into_iter().map(|it| it.command) {
-            let (growth, (applied, after)) = (state.growth(&command, 0), state.dry_run(&command));
+            let growth = state.growth(&command, 0);
+            let (applied, after) = state.dry_run(&command);
             let is_publish = matches!(command, Command::Publish(_) | Command::PublishGray(_) | Command::Changes(_));
             if is_publish && !applied.changes.is_empty() {
                 let mut expected = state.data_usage().clone();

@@ -100,7 +100,8 @@ fn remove_gray(number: u64, name: &str) -> Command {
 }
 
 fn namespace(id: &str, name: &str, is_new: bool) -> Command {
-    let (id, name) = (NamespaceId::parse(id).unwrap(), name.to_owned());
+    let id = NamespaceId::parse(id).unwrap();
+    let name = name.to_owned();
     Command::SetNamespace(SetNamespace { id, name, description: "of tests".to_owned(), is_new })
 }
 
@@ -282,7 +283,8 @@ impl Random {
 }
 
 fn any_command(random: &mut Random, number: u64) -> Command {
-    let (key_number, content) = (random.below(12), format!("content {}", random.below(6)));
+    let key_number = random.below(12);
+    let content = format!("content {}", random.below(6));
     let publish = || sample_publish(key_number, &content);
     match random.below(24) {
         0..=9 => Command::Publish(publish()),
@@ -325,8 +327,10 @@ fn any_command(random: &mut Random, number: u64) -> Command {
 
 #[test]
 fn long_command_sequence_matches_golden_replies_and_state() {
-    let (mut fixture, mut random) = (GoldenFixture::default(), Random(0x9e37_79b9_7f4a_7c15));
-    let (mut transcript, mut longest) = (Vec::new(), 0);
+    let mut fixture = GoldenFixture::default();
+    let mut random = Random(0x9e37_79b9_7f4a_7c15);
+    let mut transcript = Vec::new();
+    let mut longest = 0;
     for number in 1..=6000 {
         let command = match number {
             // Raise the feature level early, so that most commands run at level 5.

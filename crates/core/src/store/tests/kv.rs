@@ -97,7 +97,8 @@ fn bootstrap_writes_auth_mode_only_in_new_cluster() {
         let has_mode = store.kv_revision(&key).is_some();
         (has_mode, store.feature_level(), store.auth_generation())
     };
-    let (new, old) = (Command::Bootstrap { level: 7 }, Command::RaiseLevel { level: 5 });
+    let new = Command::Bootstrap { level: 7 };
+    let old = Command::RaiseLevel { level: 5 };
     assert_eq!(bootstrap(std::slice::from_ref(&new)), (true, 7, 1));
     assert_eq!(
         bootstrap(&[arbitrary_command(1), new.clone()]),

@@ -35,8 +35,9 @@ fn configs_between_returns_keys_within_bounds() {
         ("", "", "c", ""),
     ] {
         let optional_key = |text: &str| (!text.is_empty()).then(|| key(text));
-        let (after, before, within) =
-            (optional_key(after), optional_key(before), NamespaceId::parse(within).ok());
+        let after = optional_key(after);
+        let before = optional_key(before);
+        let within = NamespaceId::parse(within).ok();
         let bounds = KeyBounds { after: after.as_ref(), before: before.as_ref() };
         let found = || state.configs_between(bounds, within.as_ref());
         let name = |(key, _): (&GroupKey, _)| key.as_str().replace('\u{2}', "/");

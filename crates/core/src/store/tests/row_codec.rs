@@ -23,7 +23,8 @@ fn rows(strings: [String; 11], time: u64) -> Vec<Bytes> {
         encrypted_data_key: data_key,
         keeps_type: false,
     };
-    let (source, cause) = (WriteSource { user, ip, note }, Cause::Rollback { history_id: time });
+    let source = WriteSource { user, ip, note };
+    let cause = Cause::Rollback { history_id: time };
     let publish = Publish { metadata, source, cause, content_type: ContentType::Yaml, ..publish };
     let mut state = State::default();
     state.apply(Revision(1), &proposal(0, time, Command::RaiseLevel { level: 8 }));
@@ -55,7 +56,8 @@ proptest! {
     ) {
         for row in rows(strings, 5) {
             for (position, byte) in &edits {
-                let (mut damaged, position) = (row.to_vec(), position.index(row.len()));
+                let mut damaged = row.to_vec();
+                let position = position.index(row.len());
                 damaged[position] = *byte;
                 fuzz_row(&damaged);
                 fuzz_row(&row[..position]);

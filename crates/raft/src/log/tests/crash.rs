@@ -270,7 +270,8 @@ async fn read_fails_on_corrupt_record(format: Format) {
     log.append(entries(0..10, 100)).await.unwrap();
     let path = segment::list(log.dir.path()).unwrap()[0].1.clone();
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
-    let (first, bytes) = (format.header_bytes(), fs::read(&path).unwrap());
+    let first = format.header_bytes();
+    let bytes = fs::read(&path).unwrap();
     file.write_all_at(&[!bytes[first + 31]], first as u64 + 31).unwrap();
     let error = log.reader.try_get_log_entries(0..1).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);

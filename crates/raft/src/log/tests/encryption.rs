@@ -23,7 +23,8 @@ async fn open_rejects_missing_key_and_modified_last_record_without_truncation() 
     let missing = failure(LogStore::open(dir.path(), small()).unwrap_err());
     assert_eq!(missing, DecryptFailure::MissingKey(fingerprint(1).id));
 
-    let (intact, seed) = (fs::read(&path).unwrap(), Segment::open(&path, 1, false).unwrap().seed);
+    let intact = fs::read(&path).unwrap();
+    let seed = Segment::open(&path, 1, false).unwrap().seed;
     type Change = fn(&mut [u8], &[u8]);
     let changes: [Change; 3] = [
         |last, _| last[RECORD_HEADER_BYTES + 20] ^= 1,

@@ -20,7 +20,8 @@ fn line(written: &mut String, name: &str, bytes: &[u8]) {
 
 #[test]
 fn record_encoding_matches_golden() {
-    let (sequence, salt) = (7, 0x0123_4567_89ab_cdef);
+    let sequence = 7;
+    let salt = 0x0123_4567_89ab_cdef;
     let member = Member {
         peer: "10.0.0.1:9849".to_owned(),
         http: "10.0.0.1:8848".to_owned(),
@@ -31,7 +32,8 @@ fn record_encoding_matches_golden() {
         openraft::Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, member)]));
     let membership =
         Entry { log_id: id(1, 1), payload: EntryPayload::Membership(members.unwrap()) };
-    let (blank, normal) = (entry(3, 8, 0), entry(3, 9, 5));
+    let blank = entry(3, 8, 0);
+    let normal = entry(3, 9, 5);
     let control = |kind| PendingRecord::control(kind, Some(&id(2, 300)));
     let records = [
         ("blank", PendingRecord::entry(&blank)),

@@ -9,7 +9,8 @@ use crate::log::watermark::WatermarkRecord;
 impl LogWriter {
     /// Raises the watermark to the records that were just fsynced.
     pub(super) async fn raise_watermark(&self) -> Result<(), LogError> {
-        let (last, vote) = (self.last, self.segment_state.vote);
+        let last = self.last;
+        let vote = self.segment_state.vote;
         self.update_watermark(move |record| record.advance(last, vote)).await
     }
 

@@ -43,7 +43,8 @@ pub(super) fn conflict_alarm(
 ) -> Option<Alarm> {
     let ConflictingPeer { address: best, info: other } =
         others.iter().max_by_key(|it| rank(&it.info))?;
-    let (join, keep) = (command(&format!("join {best} --discard-data")), command("keep"));
+    let join = command(&format!("join {best} --discard-data"));
+    let keep = command("keep");
     let invite = format!("quorate cluster join {my_address} --discard-data");
     let is_preferred = rank(local) > rank(other);
     // A member of a larger cluster may be its survivor, which no node can join without a quorum.

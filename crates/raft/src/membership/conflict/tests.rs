@@ -60,8 +60,9 @@ fn advice(local: &PeerInfo, others: &[PeerInfo], situation: ConflictSituation) -
 
 #[test]
 fn all_nodes_recommend_the_same_cluster() {
-    let [few, many, none] =
-        [peer_info(1, 2, false), peer_info(2, 9, false), peer_info(3, 0, false)];
+    let few = peer_info(1, 2, false);
+    let many = peer_info(2, 9, false);
+    let none = peer_info(3, 0, false);
     let text = advice(&few, &[many.clone(), none.clone()], Unresolved);
     assert!(text.contains("b:1 with 9 and c:1 with 0"), "{text}");
     assert!(text.contains("join b:1, run `q join b:1 --discard-data`; to keep it, run `q keep`"));

@@ -141,7 +141,8 @@ pub(crate) fn peer_hello_from_wire(
     let lost_entries = incarnation.is_some_and(|incarnation| incarnation.lost_entries);
     let incarnation = incarnation
         .map(|incarnation| Incarnation { starts: incarnation.starts, nonce: incarnation.nonce });
-    let (member, feature_level) = (member_from_wire(member), feature_level.max(1));
+    let member = member_from_wire(member);
+    let feature_level = feature_level.max(1);
     PeerHello { id, incarnation, last, lost_entries, member, release, feature_level }
 }
 

@@ -112,7 +112,8 @@ impl MonotonicClock {
             // This node may be the new leader, whose decisions must use the time of its timestamps.
             self.floor_us = 0;
         }
-        (self.applied, self.applied_term) = (state.revision, applied_term);
+        self.applied = state.revision;
+        self.applied_term = applied_term;
         self.applied_us = i128::from(state.monotonic.0) * 1000;
         let Some(term) = stamped_term.filter(|term| *term > self.term) else {
             self.raise(self.applied_us);
@@ -121,7 +122,8 @@ impl MonotonicClock {
         if term == applied_term {
             self.floor_us = self.estimate_us();
         }
-        (self.source, self.term) = (ClockSource::Log, term);
+        self.source = ClockSource::Log;
+        self.term = term;
         self.set(self.applied_us);
         true
     }
@@ -133,7 +135,8 @@ impl MonotonicClock {
             // The peer may have missed a timestamp that set the time back.
             return;
         }
-        let (estimate_us, peer_us) = (self.estimate_us(), i128::from(reading.monotonic_us));
+        let estimate_us = self.estimate_us();
+        let peer_us = i128::from(reading.monotonic_us);
         let latest_us = peer_us + max_age.as_micros().cast_signed();
         let is_ahead = estimate_us > latest_us;
         self.source = match (self.source, reading.source) {
@@ -157,7 +160,9 @@ impl MonotonicClock {
     /// applied an entry of that term, and so all earlier timestamps.
     pub(super) fn timestamp(&mut self, term: u64) -> Option<MonotonicTime> {
         (self.applied_term == term).then(|| {
-            (self.source, self.term, self.floor_us) = (ClockSource::Leader, term, 0);
+            self.source = ClockSource::Leader;
+            self.term = term;
+            self.floor_us = 0;
             self.now()
         })
     }
@@ -173,7 +178,8 @@ mod tests {
     const AT_ONCE: Duration = Duration::ZERO;
 
     fn state(term: u64, revision: u64, monotonic_ms: u64) -> StateHeader {
-        let (applied, monotonic) = (Some((term, revision - 1)), MonotonicTime(monotonic_ms));
+        let applied = Some((term, revision - 1));
+        let monotonic = MonotonicTime(monotonic_ms);
         StateHeader { applied, revision: Revision(revision), monotonic, ..StateHeader::default() }
     }
 

@@ -24,7 +24,9 @@ pub(crate) async fn delete_discarded_files(
 ) {
     let mut has_failed = false;
     while !tasks.is_stopping() {
-        let (log, node_tasks, dirs) = (log.clone(), Arc::clone(&tasks), dirs.clone());
+        let log = log.clone();
+        let node_tasks = Arc::clone(&tasks);
+        let dirs = dirs.clone();
         let delete_discarded_files = move || {
             let mut throttle = || {
                 // Pause only while the disk has space. On a full disk, the log is waiting for the

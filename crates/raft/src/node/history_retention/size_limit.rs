@@ -51,7 +51,8 @@ impl IndexLimit {
 
 impl HistoryTrimmer {
     pub(super) async fn trim_by_size(&self) {
-        let (mut index_limit, mut alarm_ends) = (IndexLimit::default(), Instant::now());
+        let mut index_limit = IndexLimit::default();
+        let mut alarm_ends = Instant::now();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if Instant::now() >= alarm_ends {
@@ -90,7 +91,8 @@ impl HistoryTrimmer {
         // The margin covers machines of one type that report slightly different amounts of memory.
         let needed = size.min(limit) - size.min(limit) / SLACK_DIVISOR;
         let alarm = voters.first().filter(|(bytes, _)| *bytes < needed).map(|(bytes, voter)| {
-            let (size, bytes) = (size >> 20, bytes >> 20);
+            let size = size >> 20;
+            let bytes = bytes >> 20;
             Alarm::new(
                 format!(
                     "the history index uses {size} MiB, but the memory limit of voter {voter} \
@@ -142,11 +144,13 @@ fn plan_eviction(
     let evicted = ids.iter().filter_map(|id| state.history(*id)).map(AsRef::as_ref);
     let largest = main_namespace(evicted, measure)?;
     // The largest namespace may be a healthy one, so the newest entries identify the cause.
-    let (mut bytes, mut since) = (0, 0);
+    let mut bytes = 0;
+    let mut since = 0;
     let newest = state.all_history().rev().map(AsRef::as_ref).take_while(|entry| {
         let is_needed = bytes < slack;
         if is_needed {
-            (bytes, since) = (bytes + measure.of(entry), entry.time.0);
+            bytes += measure.of(entry);
+            since = entry.time.0;
         }
         is_needed
     });
@@ -214,7 +218,8 @@ mod tests {
                     presence: Presence::Any,
                     cause: Cause::Publish,
                 });
-                let (id, time) = (ProposalId::default(), Timestamp::at(number * interval_ms));
+                let id = ProposalId::default();
+                let time = Timestamp::at(number * interval_ms);
                 state.apply(Revision(number), &Proposal { id, time, command });
             }
             plan_eviction(&state, HistoryMeasure::Stored, state.history_bytes() - 1).unwrap().1

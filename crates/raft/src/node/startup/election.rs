@@ -95,7 +95,8 @@ impl EarlyElection {
 
     /// Waits for a majority without a leader. Returns false if Raft's own timer is due first.
     async fn await_majority(&self, voters: usize) -> bool {
-        let (timeout, started) = (self.peers.timing().election_min, tokio::time::Instant::now());
+        let timeout = self.peers.timing().election_min;
+        let started = tokio::time::Instant::now();
         while self.waiting_voters() < voters / 2 {
             if started.elapsed() >= timeout || !self.tasks.sleep(CHECK_INTERVAL).await {
                 return false;

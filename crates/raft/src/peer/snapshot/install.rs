@@ -55,7 +55,8 @@ impl SnapshotInstaller {
     ) -> Result<generated::SnapshotHeld, Status> {
         let message = SnapshotChunk::try_from(put)?;
         self.fence.check_leader(&message.vote, message.meta.last_log_id)?;
-        let (receiver, chunk) = (Arc::clone(&self.snapshot_receiver), message.clone());
+        let receiver = Arc::clone(&self.snapshot_receiver);
+        let chunk = message.clone();
         let next = self
             .tasks
             .host()
@@ -70,7 +71,8 @@ impl SnapshotInstaller {
             ReceiveAction::Install(outcome_sender, installing) => {
                 // Install in a separate task, because the sender may cancel this call and poll
                 // again.
-                let (installer, SnapshotChunk { vote, meta, .. }) = (Arc::clone(self), message);
+                let installer = Arc::clone(self);
+                let SnapshotChunk { vote, meta, .. } = message;
                 let install = async move {
                     let installed = installer.install_received(vote, meta);
                     if let Some(outcome) = installer.tasks.run_until_stopped(installed).await {
@@ -93,7 +95,8 @@ impl SnapshotInstaller {
     }
 
     async fn install_received(&self, vote: Vote, meta: SnapshotMeta) -> Result<Vote, Status> {
-        let (snapshots, position) = (Arc::clone(&self.replica.snapshots), meta.last_log_id);
+        let snapshots = Arc::clone(&self.replica.snapshots);
+        let position = meta.last_log_id;
         let received = self.tasks.host().run_blocking(move || snapshots.received(position)).await;
         let snapshot = received.flatten().map_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {

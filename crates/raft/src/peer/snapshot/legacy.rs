@@ -97,7 +97,8 @@ pub(in crate::peer) async fn receive(
             ));
         }
     };
-    let (vote, meta) = (vote_from_wire(header.vote)?, meta_from_wire(&header)?);
+    let vote = vote_from_wire(header.vote)?;
+    let meta = meta_from_wire(&header)?;
     let failed = |error: io::Error| Status::internal(error.to_string());
     let position = meta.last_log_id;
     let mut incoming = IncomingSnapshot::create(dir).map_err(failed)?;

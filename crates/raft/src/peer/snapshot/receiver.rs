@@ -253,7 +253,8 @@ impl SnapshotReceiver {
         if !slot.is_idle_for(ttl) {
             return;
         }
-        (slot.phase, slot.last_activity) = (ReceivePhase::Unopened, Instant::now());
+        slot.phase = ReceivePhase::Unopened;
+        slot.last_activity = Instant::now();
         if !self.path.exists() {
             return;
         }
@@ -286,7 +287,8 @@ impl TryFrom<generated::SnapshotPut> for SnapshotChunk {
     fn try_from(put: generated::SnapshotPut) -> Result<Self, MalformedMessage> {
         let generated::SnapshotPut { head: header, offset, bytes } = put;
         let header = header.ok_or(MalformedMessage("snapshot header"))?;
-        let (vote, meta) = (vote_from_wire(header.vote)?, meta_from_wire(&header)?);
+        let vote = vote_from_wire(header.vote)?;
+        let meta = meta_from_wire(&header)?;
         Ok(Self { vote, meta, size_bytes: header.size_bytes, offset, bytes })
     }
 }

@@ -63,7 +63,9 @@ impl<'a> SnapshotSender<'a> {
         header: generated::SnapshotHead,
         hold: &'a LogRetentionGuard,
     ) -> Self {
-        let (peer_prefix, is_confirmed, chunk_bytes) = (Prefix::default(), false, MIN_CHUNK_BYTES);
+        let peer_prefix = Prefix::default();
+        let is_confirmed = false;
+        let chunk_bytes = MIN_CHUNK_BYTES;
         Self {
             host,
             file,
@@ -86,8 +88,10 @@ impl<'a> SnapshotSender<'a> {
         &mut self,
         mut put: impl FnMut(generated::SnapshotPut) -> PutFuture,
     ) -> Result<Vote, Status> {
-        let (mut last_progress, mut pause) = (Instant::now(), INITIAL_BACKOFF);
-        let (mut transfer_time, mut has_discarded) = (Duration::ZERO, false);
+        let mut last_progress = Instant::now();
+        let mut pause = INITIAL_BACKOFF;
+        let mut transfer_time = Duration::ZERO;
+        let mut has_discarded = false;
         loop {
             if self.hold.is_outdated() {
                 return Err(Status::aborted(
@@ -95,8 +99,10 @@ impl<'a> SnapshotSender<'a> {
                 ));
             }
             let (message, expected) = self.next().await?;
-            let (before, is_query) = (self.peer_prefix.bytes, !self.is_confirmed);
-            let (sent, sent_at) = (message.bytes.len(), Instant::now());
+            let before = self.peer_prefix.bytes;
+            let is_query = !self.is_confirmed;
+            let sent = message.bytes.len();
+            let sent_at = Instant::now();
             let response = timeout(CHUNK_TIMEOUT, put(message)).await;
             let response = response.unwrap_or_else(|_| {
                 Err(Status::deadline_exceeded("timed out sending a snapshot chunk"))
@@ -109,7 +115,8 @@ impl<'a> SnapshotSender<'a> {
                     self.update_peer_prefix(&response, expected).await?;
                     self.adapt_chunk_size(sent, sent_at.elapsed());
                     if self.peer_prefix.bytes > before {
-                        (last_progress, pause) = (Instant::now(), INITIAL_BACKOFF);
+                        last_progress = Instant::now();
+                        pause = INITIAL_BACKOFF;
                         transfer_time += sent_at.elapsed();
                         self.hold.last_progress();
                     }
@@ -191,8 +198,8 @@ impl<'a> SnapshotSender<'a> {
         if !self.is_confirmed && is_same && response.bytes > 0 {
             tracing::info!(offset = response.bytes, "resuming the snapshot transfer");
         }
-        (self.peer_prefix, self.is_confirmed) =
-            (if is_same { response } else { Prefix::default() }, true);
+        self.peer_prefix = if is_same { response } else { Prefix::default() };
+        self.is_confirmed = true;
         Ok(())
     }
 

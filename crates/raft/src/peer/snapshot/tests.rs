@@ -86,7 +86,8 @@ impl Peer {
     fn new(latency: Duration) -> Arc<Self> {
         let (temp_dir, dir) = directory();
         let receiver = Mutex::new(Arc::new(SnapshotReceiver::new(&dir)));
-        let (calls, carried) = (AtomicU64::new(0), AtomicU64::new(0));
+        let calls = AtomicU64::new(0);
+        let carried = AtomicU64::new(0);
         Arc::new(Self { temp_dir, dir, receiver, calls, carried, latency })
     }
 
@@ -170,7 +171,8 @@ async fn transfer_resumes_after_repeated_failures_on_slow_link() {
     let sent = peer.get(&snapshot, |call| [call % 7 == 3, call % 5 == 4]).await;
     assert_eq!(sent.unwrap(), vote());
     assert!(started.elapsed() > Duration::from_mins(20), "{:?}", started.elapsed());
-    let (carried, size) = (peer.carried(), snapshot.snapshot.size_bytes());
+    let carried = peer.carried();
+    let size = snapshot.snapshot.size_bytes();
     assert!(carried < size * 3 / 2, "{carried} bytes for {size}");
     assert_eq!(peer.dir.current().unwrap().meta.last_log_id, snapshot.meta.last_log_id);
     assert_eq!(peer.files().len(), 1, "{:?}", peer.files());
@@ -179,7 +181,8 @@ async fn transfer_resumes_after_repeated_failures_on_slow_link() {
 #[tokio::test(start_paused = true)]
 async fn partial_file_survives_restart_and_resumes_only_same_snapshot() {
     let (_temp_dir, leader) = directory();
-    let (first, second) = (snapshot(&leader, 5), snapshot(&leader, 6));
+    let first = snapshot(&leader, 5);
+    let second = snapshot(&leader, 6);
     let size = first.snapshot.size_bytes();
     let peer = Peer::new(Duration::ZERO);
     // The link breaks after six chunks, of 16 to 512 KiB.
@@ -309,7 +312,8 @@ async fn sender_resumes_within_a_second_after_disk_is_freed() {
     let (_temp_dir, leader) = directory();
     let snapshot = snapshot(&leader, 5);
     let peer = Peer::new(Duration::ZERO);
-    let (host, hold) = (Host::default(), SnapshotTransfers::default().begin(2, 1, 1));
+    let host = Host::default();
+    let hold = SnapshotTransfers::default().begin(2, 1, 1);
     let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
     let mut sender = SnapshotSender::new(&host, file, header_to_wire(&vote(), &snapshot), &hold);
     let freed = Instant::now() + Duration::from_secs(8);
@@ -326,9 +330,12 @@ async fn sender_resumes_within_a_second_after_disk_is_freed() {
 /// Transfers a snapshot, and returns the size of each chunk. `latency` is the round trip plus the fsync.
 async fn chunk_sizes(latency: Duration, bytes_per_second: u32) -> Vec<u32> {
     let (_temp_dir, leader) = directory();
-    let (snapshot, peer, host) = (snapshot(&leader, 5), Peer::new(latency), Host::default());
+    let snapshot = snapshot(&leader, 5);
+    let peer = Peer::new(latency);
+    let host = Host::default();
     let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
-    let (hold, mut sizes) = (SnapshotTransfers::default().begin(2, 1, 1), Vec::new());
+    let hold = SnapshotTransfers::default().begin(2, 1, 1);
+    let mut sizes = Vec::new();
     let mut sender = SnapshotSender::new(&host, file, header_to_wire(&vote(), &snapshot), &hold);
     let put = |message: generated::SnapshotPut| {
         let size = u32::try_from(message.bytes.len()).unwrap();

@@ -84,8 +84,8 @@ impl SnapshotTransfers {
     /// is marked outdated at once if later entries have already been purged.
     pub(super) fn begin(&self, to: NodeId, index: LogIndex, size_bytes: u64) -> LogRetentionGuard {
         let mut transfers = self.table.lock();
-        let (is_outdated, last_progress) =
-            (AtomicBool::new(index < transfers.purged), Mutex::new(None));
+        let is_outdated = AtomicBool::new(index < transfers.purged);
+        let last_progress = Mutex::new(None);
         let progress = Arc::new(TransferProgress { index, size_bytes, is_outdated, last_progress });
         transfers.by_node.insert(to, Transfer { progress: Arc::clone(&progress), ended: None });
         LogRetentionGuard(progress)

@@ -146,7 +146,8 @@ async fn certificates_replace_secret_without_downtime() {
         (Some(true), Some(true), true),
         (None, Some(true), false),
     ] {
-        let (first, second) = (with(one), with(other));
+        let first = with(one);
+        let second = with(other);
         // Repeat, because a later connection must have the same result.
         for _ in 0..2 {
             assert_eq!(reaches(&first, &second).await, connects, "{one:?} {other:?}");

@@ -76,7 +76,8 @@ impl QuotaAdmission {
         command: &Command,
         growth: &[DataGrowth],
     ) -> Result<(), QuotaUsage> {
-        let (used, in_flight) = (state.data_usage().total(), self.reserved.total());
+        let used = state.data_usage().total();
+        let in_flight = self.reserved.total();
         let added: u64 = growth.iter().map(|it| it.added).sum();
         let freed: u64 = growth.iter().map(|it| it.freed).sum();
         // Offset the freed bytes against the writes in flight too. Otherwise, concurrent writes
@@ -125,8 +126,8 @@ impl QuotaAdmission {
 
     /// Returns a report if the quota is nearly full.
     pub(super) fn observe(&mut self, state: &State, quota: u64) -> Option<CapacityReport> {
-        let (usage, capacity) =
-            (self.refresh(state, quota), self.capacity(quota, GrowthKind::Addition, 0));
+        let usage = self.refresh(state, quota);
+        let capacity = self.capacity(quota, GrowthKind::Addition, 0);
         self.guard.observe(capacity, &usage, Duration::ZERO)
     }
 

@@ -179,7 +179,9 @@ fn rotate<T>(records: &mut [T], response: &Message) {
 /// Adds the addresses of the instances. If no address of either family is known, adds a CNAME
 /// record for one host name instead, which the client's resolver may be able to follow.
 async fn add_address_records(instances: &[&Instance], query: &Query, response: &mut Message) {
-    let (mut ips, mut aliases, mut lookups) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let mut ips = BTreeSet::new();
+    let mut aliases = Vec::new();
+    let mut lookups = Vec::new();
     for instance in instances {
         if let Some(ip) = instance.address() {
             ips.insert(ip);

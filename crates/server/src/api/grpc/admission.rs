@@ -147,8 +147,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stalled_connections_pause_listener_for_limited_time() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (admission, mut pacer) = (Admission::new(1), AcceptPacer::default());
-        let (_stalled, started) = (fill(&admission), Instant::now());
+        let admission = Admission::new(1);
+        let mut pacer = AcceptPacer::default();
+        let _stalled = fill(&admission);
+        let started = Instant::now();
         pacer.wait(&admission, &listener).await;
         assert_eq!(started.elapsed(), MAX_CONNECTING_TIME);
         assert!(pacer.0.as_ref().is_some_and(|overload| overload.is_queue_short));

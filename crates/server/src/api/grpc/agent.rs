@@ -48,7 +48,8 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
     let app = &context.server.app;
     let result = async {
         let name = authorize(context, fields, &required(fields, "agentName")?)?;
-        let (mut version, mut kind) = (text(fields, "version")?, text(fields, "registrationType")?);
+        let mut version = text(fields, "version")?;
+        let mut kind = text(fields, "registrationType")?;
         if is_swapped(version.as_deref(), kind.as_deref()) {
             std::mem::swap(&mut version, &mut kind);
         }

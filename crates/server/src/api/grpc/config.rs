@@ -154,7 +154,8 @@ impl ConfigQuery {
         context: RequestContext<'_>,
         found: Result<ResolvedConfig, GrpcError>,
     ) -> HandlerOutput {
-        let (app, connection) = (&context.server.app, &**context.connection);
+        let app = &context.server.app;
+        let connection = &**context.connection;
         let was_notified = self.key.as_ref().is_ok_and(|key| connection.outbox.lock().acted(key));
         // The pending notification may be for a change made after `found` was read, so read the
         // config again.
@@ -206,7 +207,9 @@ pub(super) async fn publish(
     fields: JsonFields,
 ) -> Result<HandlerOutput, JsonError> {
     let RequestContext { server, connection, caller } = context;
-    let (bytes, connection, author) = (fields.len(), Arc::clone(connection), caller.clone());
+    let bytes = fields.len();
+    let connection = Arc::clone(connection);
+    let author = caller.clone();
     let read = off_thread(bytes > LARGE_BYTES, move || {
         let sent_key = SentKey::read(&fields)?;
         let content = fields.text("content")?.unwrap_or_default();
@@ -311,7 +314,8 @@ pub(super) async fn remove(
     };
     let note = fields.object("additionMap")?.unwrap_or_default().text("note")?;
     let write_source = write_source(connection, caller, None, note.as_deref());
-    let (node, deadline) = (&server.app.node, server.app.deadline());
+    let node = &server.app.node;
+    let deadline = server.app.deadline();
     let outcome = match tag {
         None => config::remove(node, key, write_source, deadline).await,
         Some(tag) => {
@@ -398,7 +402,8 @@ pub(super) fn listen(
     } else {
         listeners
     };
-    let (mut changed, mut absent) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut absent = Vec::new();
     let stops_at_absent = connection.is_client(&STOPS_AT_ABSENT);
     for (sent_key, key, md5) in listeners {
         if !listens {

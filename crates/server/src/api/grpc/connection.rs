@@ -352,7 +352,8 @@ impl Connection {
             Some(setup) => setup.version_and_app.as_deref().unwrap_or(&setup.version),
             None => "",
         };
-        let (application, port) = (self.application().unwrap_or_default(), Some(self.peer.port()));
+        let application = self.application().unwrap_or_default();
+        let port = Some(self.peer.port());
         RequestOrigin { application, port, ..RequestOrigin::new(self.peer.ip(), client) }
     }
 

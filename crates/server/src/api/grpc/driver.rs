@@ -167,7 +167,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
                 Poll::Pending => false,
             };
             self.handle_requests(context);
-            let (http2, calls) = (&mut self.http2, self.calls.len());
+            let http2 = &mut self.http2;
+            let calls = self.calls.len();
             // Move pending messages to the output buffer first, because a stream with an unsent
             // message accepts no new push.
             http2.advance();
@@ -274,7 +275,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
                         "too many push streams on this connection",
                     ));
                 }
-                let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
+                let server = self.server.clone();
+                let connection = Arc::clone(&self.connection);
                 CallKind::Push(PushStream::new(server, connection))
             }
             other => {
@@ -343,7 +345,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
 
     fn start_request(&mut self, queued: ReceivedRequest, context: &mut Context<'_>) {
         let ReceivedRequest { stream, payload, permit } = queued;
-        let (server, connection) = (self.server.clone(), Arc::clone(&self.connection));
+        let server = self.server.clone();
+        let connection = Arc::clone(&self.connection);
         // Catch a panic, so that it fails only this request. Losing the connection would also fail
         // the other requests and deregister the client's instances.
         let panics = self.server.app.metrics.panics.clone();

@@ -129,7 +129,8 @@ impl GrpcFailover {
         let is_rejected =
             now < period.started + REJECT_TIME || is_behind && period.attempts < REJECTED_ATTEMPTS;
         if is_rejected {
-            (period.attempts, period.last_attempt) = (period.attempts.saturating_add(1), now);
+            period.attempts = period.attempts.saturating_add(1);
+            period.last_attempt = now;
         }
         !is_rejected
     }
@@ -151,7 +152,8 @@ impl GrpcFailover {
             !closed.is_empty()
         });
         let mut abandoned = self.abandoned_histories(all);
-        let (known, mut selected) = (std::mem::take(&mut self.open), Vec::new());
+        let known = std::mem::take(&mut self.open);
+        let mut selected = Vec::new();
         for connection in all {
             let mut history = known.get(&connection.number).map(|(_, history)| *history);
             if now < connection.opened_at + REPLACEMENT_AGE

@@ -71,7 +71,9 @@ struct WatchPattern {
 impl WatchPattern {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(">>");
-        let (namespace, group, name) = (parts.next()?.trim(), parts.next()?, parts.next()?);
+        let namespace = parts.next()?.trim();
+        let group = parts.next()?;
+        let name = parts.next()?;
         if parts.next().is_some() || text.len() > MAX_PATTERN_BYTES {
             return None;
         }
@@ -117,7 +119,8 @@ impl<'a> Feed<'a> {
     }
 
     fn set_enabled(&self, is_on: bool) {
-        let (configs, services) = (self.node.notify_queue().feed(), &self.naming.feed);
+        let configs = self.node.notify_queue().feed();
+        let services = &self.naming.feed;
         match (self.module, is_on) {
             (Module::Config, true) => configs.enable(),
             (Module::Config, false) => configs.disable(),
@@ -360,7 +363,8 @@ async fn start_watch(
     known: BTreeSet<Topic>,
     is_first: bool,
 ) -> Result<(), GrpcError> {
-    let (node, module) = (server.app.node.clone(), watched.0);
+    let node = server.app.node.clone();
+    let module = watched.0;
     // The order matters: set up the outbox, register the watcher, then compare. Later writes are
     // queued, and the comparison sees earlier ones.
     connection.outbox.lock().watch(&watched, known, is_first);

@@ -162,7 +162,8 @@ impl Http2 {
             if byte != expected {
                 return Err(ErrorCode::Protocol);
             }
-            (self.preface, *input) = (rest, increment);
+            self.preface = rest;
+            *input = increment;
         }
         while let Some(frame) = Frame::take(input)? {
             self.idle_frames += 1;
@@ -230,7 +231,8 @@ impl Http2 {
 
     fn data<'a>(&mut self, frame: Frame<'a>) -> Result<Option<Event<'a>>, ErrorCode> {
         self.check_stream_opened(frame.stream)?;
-        let (bytes, end_stream) = (frame.unpadded()?, frame.has(flag::END_STREAM));
+        let bytes = frame.unpadded()?;
+        let end_stream = frame.has(flag::END_STREAM);
         let length = u32::try_from(frame.payload.len()).map_err(|_| ErrorCode::FrameSize)?;
         self.received += length;
         if self.received > CONNECTION_WINDOW {
@@ -423,7 +425,8 @@ fn add(send_window: &mut i64, increment: i64) -> Result<(), ErrorCode> {
 /// Entry point of the `http2` fuzz target. Checks that no input causes a panic and that the output
 /// stays bounded.
 pub fn fuzz(bytes: &[u8]) {
-    let (mut http2, mut input) = (Http2::new(), bytes);
+    let mut http2 = Http2::new();
+    let mut input = bytes;
     http2.preface = b"";
     while let Ok(Some(event)) = http2.receive(&mut input) {
         if let Event::Opened { stream, .. } = event {

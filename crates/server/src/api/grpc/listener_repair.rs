@@ -72,7 +72,8 @@ pub(super) async fn run(server: Server) {
 
 /// Keeps the latest change of each key, within the limits, and groups those changes.
 fn retain_latest(newest_first: &mut Vec<ChangedKey>) -> RecentChanges {
-    let (mut changes, mut seen) = (RecentChanges::new(), HashSet::new());
+    let mut changes = RecentChanges::new();
+    let mut seen = HashSet::new();
     newest_first.retain(|ChangedKey { id, key, .. }| {
         let keys = changes.entry(key.namespace().to_owned()).or_default();
         let has_room = keys.len() < MAX_NAMESPACE_CHANGES && seen.len() < MAX_CHANGES;

@@ -73,9 +73,11 @@ pub(super) async fn operate(
     let RequestContext { server, connection, caller } = context;
     let operation = fields.text("lockOperationEnum")?.unwrap_or_default();
     let lock = fields.object("lockInstance")?.unwrap_or_default();
-    let (key, kind) = (lock.text("key")?, lock.text("lockType")?);
-    let (ttl, owner, wait) =
-        (lock.text("expiredTime")?, lock.text("owner")?, lock.text("waitTime")?);
+    let key = lock.text("key")?;
+    let kind = lock.text("lockType")?;
+    let ttl = lock.text("expiredTime")?;
+    let owner = lock.text("owner")?;
+    let wait = lock.text("waitTime")?;
     let outcome = async {
         let (Some(key), Some(kind)) = (key, kind) else {
             return Err(lock_error("lockType or lockKey is null."));
@@ -160,7 +162,8 @@ impl OwnedLockRequest<'_> {
         ttl: Option<String>,
         wait: Option<String>,
     ) -> Result<LockOutcome, GrpcError> {
-        let (node, deadline) = (&self.server.app.node, self.server.app.deadline());
+        let node = &self.server.app.node;
+        let deadline = self.server.app.deadline();
         let lock = OwnedLock { name: self.name, kind: self.kind, caller: self.caller };
         let detailed = |detail| LockOutcome {
             result: matches!(detail, LockDetail::Count(_)),

@@ -35,7 +35,8 @@ fn authorized_name<A: ActionMarker>(
 pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> HandlerOutput {
     let app = &context.server.app;
     let result = async {
-        let (name, version) = (authorized_name(context, fields)?, text(fields, "version")?);
+        let name = authorized_name(context, fields)?;
+        let version = text(fields, "version")?;
         app.naming.wait_for_sync(app.deadline()).await;
         let detail = query::get(&app.ai, &name, version.as_deref())?;
         let is_large = detail.specification_bytes() > LARGE_BYTES;
@@ -84,14 +85,17 @@ pub(super) async fn release(context: RequestContext<'_>, fields: &JsonFields) ->
 pub(super) async fn endpoint(context: RequestContext<'_>, fields: &JsonFields) -> HandlerOutput {
     let app = &context.server.app;
     let result = async {
-        let (name, version) = (authorized_name(context, fields)?, text(fields, "version")?);
+        let name = authorized_name(context, fields)?;
+        let version = text(fields, "version")?;
         let metadata: Metadata = version.iter().map(|it| (VERSION_METADATA, it.as_str())).collect();
-        let (address, port) = (required(fields, "address")?, required(fields, "port")?);
+        let address = required(fields, "address")?;
+        let port = required(fields, "port")?;
         let instance = instances::parse(&address, &port, metadata)?;
         let kind = required(fields, "type")?;
         match kind.as_str() {
             REGISTER => {
-                let (version, deadline) = (version.as_deref(), app.deadline());
+                let version = version.as_deref();
+                let deadline = app.deadline();
                 let service = query::endpoint_service(&app.ai, &name, version, deadline).await?;
                 let endpoint = Box::new([instance]);
                 register_endpoints(context, &name, service, endpoint, RegistrationKind::Single)

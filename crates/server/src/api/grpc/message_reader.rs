@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn reader_handles_split_and_joined_messages() {
-        let (budget, mut reader) = (budget(), MessageReader::new("identity").unwrap());
+        let budget = budget();
+        let mut reader = MessageReader::new("identity").unwrap();
         let all = [
             encode_response("A", JsonObject::new()).into_bytes(),
             encode_response("B", JsonObject::new()).into_bytes(),
@@ -211,7 +212,8 @@ mod tests {
             [&[1][..], &length, &compressed].concat()
         };
         let message = encode_response("A", JsonObject::new()).into_bytes();
-        let (budget, mut reader) = (budget(), MessageReader::new("gzip").unwrap());
+        let budget = budget();
+        let mut reader = MessageReader::new("gzip").unwrap();
         reader.push(&compressed(&message[5..]), &budget).unwrap();
         reader.push(&message, &budget).unwrap();
         assert_eq!(
@@ -233,7 +235,8 @@ mod tests {
 
     #[test]
     fn oversized_messages_are_rejected() {
-        let (budget, mut reader) = (budget(), MessageReader::new("").unwrap());
+        let budget = budget();
+        let mut reader = MessageReader::new("").unwrap();
         let rejection = reader.push(&vec![0; (1 << 20) + 1], &budget).unwrap_err();
         assert_eq!(rejection.code, GrpcCode::ResourceExhausted);
         reader.push(&[0, 0x7f, 0, 0, 0], &budget).unwrap();

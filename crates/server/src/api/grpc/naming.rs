@@ -101,10 +101,12 @@ fn instance(
     server: &Server,
     fields: &JsonFields,
 ) -> Result<Result<Instance, GrpcError>, JsonError> {
-    let (ip, port) = (fields.borrowed("ip")?.unwrap_or_default(), fields.borrowed("port")?);
+    let ip = fields.borrowed("ip")?.unwrap_or_default();
+    let port = fields.borrowed("port")?;
     let cluster = fields.borrowed("clusterName")?.filter(|name| !name.trim().is_empty());
     let weight = fields.borrowed("weight")?.map_or(Some(1.0), |text| weight(&text));
-    let (healthy, enabled) = (fields.flag("healthy", true)?, fields.flag("enabled", true)?);
+    let healthy = fields.flag("healthy", true)?;
+    let enabled = fields.flag("enabled", true)?;
     let id = match fields.borrowed("instanceId")?.filter(|id| !id.trim().is_empty()) {
         Some(id) => InstanceId::Given(id.into()),
         None if cluster.is_none() => InstanceId::NoCluster,
@@ -127,7 +129,8 @@ fn instance(
         Err(reason) => return Ok(Err(invalid(reason))),
     };
     let Some(weight) = weight else { return Err(JsonError::Malformed) };
-    let (ip, cluster) = (ip.into(), cluster.and_then(|name| Instance::normalize_cluster(&name)));
+    let ip = ip.into();
+    let cluster = cluster.and_then(|name| Instance::normalize_cluster(&name));
     Ok(Ok(Instance { ip, port, cluster, weight, enabled, healthy, metadata, id }))
 }
 
@@ -152,11 +155,12 @@ pub(super) async fn handle_instance(
     fields: &JsonFields,
 ) -> HandlerResult {
     let RequestContext { server, connection, caller } = context;
-    let (sent_service, kind) =
-        (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
+    let sent_service = SentService::read(fields)?;
+    let kind = fields.borrowed("type")?.unwrap_or_default();
     let sent = parse_instance_field(server, fields)?;
     let result = async {
-        let (key, instance) = (caller.authorize(sent_service.key()?)?, sent?);
+        let key = caller.authorize(sent_service.key()?)?;
+        let instance = sent?;
         match &*kind {
             REGISTER => {
                 instances::check(&instance)?;
@@ -179,7 +183,8 @@ async fn deregister(
     key: &Allowed<Write, ServiceKey>,
     address: &InstanceAddress,
 ) -> Result<(), GrpcError> {
-    let (node, deadline) = (&server.app.node, server.app.deadline());
+    let node = &server.app.node;
+    let deadline = server.app.deadline();
     let cause = ChangeCause::Deregistered;
     let withdrawn = connection.with_services(|services| {
         let overrides = withdraw(server, connection, services, key, address);
@@ -269,8 +274,8 @@ pub(super) async fn handle_batch(
     fields: &JsonFields,
 ) -> HandlerResult {
     let RequestContext { server, connection, caller } = context;
-    let (sent_service, kind) =
-        (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
+    let sent_service = SentService::read(fields)?;
+    let kind = fields.borrowed("type")?.unwrap_or_default();
     let sent = fields.objects("instances")?;
     let sent = sent.iter().map(|sent| instance(server, sent));
     let sent: Vec<_> = sent.collect::<Result<_, _>>()?;
@@ -293,12 +298,14 @@ pub(super) async fn handle_batch(
 /// Handles `PersistentInstanceRequest`: registers or deregisters a persistent instance.
 pub(super) async fn persistent(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
     let RequestContext { server, caller, .. } = context;
-    let (sent_service, kind) =
-        (SentService::read(fields)?, fields.borrowed("type")?.unwrap_or_default());
+    let sent_service = SentService::read(fields)?;
+    let kind = fields.borrowed("type")?.unwrap_or_default();
     let sent = parse_instance_field(server, fields)?;
-    let (node, deadline) = (&server.app.node, server.app.deadline());
+    let node = &server.app.node;
+    let deadline = server.app.deadline();
     let result = async {
-        let (key, instance) = (caller.authorize(sent_service.key()?)?, sent?);
+        let key = caller.authorize(sent_service.key()?)?;
+        let instance = sent?;
         match &*kind {
             REGISTER => {
                 let cause = ChangeCause::ClientRequest;
@@ -414,12 +421,15 @@ pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> Ha
         let text = fields.text(name)?.unwrap_or_default();
         Ok(text.parse::<usize>().unwrap_or_default())
     };
-    let (page, size) = (number("pageNo")?, number("pageSize")?);
+    let page = number("pageNo")?;
+    let size = number("pageSize")?;
     server.app.naming.wait_for_sync(server.app.deadline()).await;
     if let Err(reason) = check::names(&namespace, &group, "") {
         return Ok(output(Err(invalid(reason)), |object| object));
     }
-    let (caller, namespace, group) = (caller.clone(), namespace.into_owned(), group.into_owned());
+    let caller = caller.clone();
+    let namespace = namespace.into_owned();
+    let group = group.into_owned();
     let listed = server.app.scan_blocking(&server.app.service_lists, move |app, cancellation| {
         let names = services::names(&app.node, &caller, &namespace, &group, cancellation);
         let first = page.saturating_sub(1).saturating_mul(size);

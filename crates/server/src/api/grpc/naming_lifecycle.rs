@@ -68,7 +68,8 @@ pub(super) fn reauthorize(server: &Server, connection: &Connection, caller: &Cal
 /// Removes the instances and subscriptions of a closed connection.
 pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let Some(services) = connection.end_services() else { return };
-    let (node, client) = (&server.app.node, &connection.client);
+    let node = &server.app.node;
+    let client = &connection.client;
     let reason = connection.close_reason();
     let closed = ClosedConnection {
         sdk: connection.setup().map_or("", |setup| &setup.version),

@@ -147,12 +147,15 @@ impl Outbox {
                 attempts,
                 ..
             }) => {
-                (*again, *acknowledgments, *attempts) = (true, 0, 0);
+                *again = true;
+                *acknowledgments = 0;
+                *attempts = 0;
                 None
             }
             // A new change is sent immediately instead of waiting for the retry of an earlier one.
             Some(pending) => {
-                (pending.acknowledgments, pending.attempts) = (0, 0);
+                pending.acknowledgments = 0;
+                pending.attempts = 0;
                 if pending.stage == PushStage::Queued {
                     return None;
                 }
@@ -322,7 +325,8 @@ impl Outbox {
             if pending.stage != PushStage::Queued {
                 continue;
             }
-            let (tag, id) = (pending.tag, id());
+            let tag = pending.tag;
+            let id = id();
             let Some((kind, object)) = render(&topic, tag, JsonObject::request(Some(id)), source)
             else {
                 self.notifications.remove(&topic);
@@ -440,7 +444,9 @@ impl Outbox {
             pending.attempts += 1;
             pending.stage = PushStage::Waiting { until: now + RETRY_STEP * pending.attempts };
         } else if again {
-            (pending.attempts, pending.acknowledgments, pending.stage) = (0, 0, PushStage::Queued);
+            pending.attempts = 0;
+            pending.acknowledgments = 0;
+            pending.stage = PushStage::Queued;
             self.queue.push_back(key);
             self.wake();
         } else if is_done {
@@ -449,7 +455,8 @@ impl Outbox {
             pending.stage = PushStage::Acknowledged {
                 until: now + ACT_TIMEOUT * (1 << pending.acknowledgments),
             };
-            (pending.attempts, pending.acknowledgments) = (0, pending.acknowledgments + 1);
+            pending.attempts = 0;
+            pending.acknowledgments += 1;
         }
     }
 

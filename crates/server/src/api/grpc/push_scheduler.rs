@@ -44,7 +44,9 @@ impl PushTurn {
     pub(super) fn poll(&mut self, context: &mut Context<'_>) {
         if let Some(Poll::Ready(permit)) = self.waiting.as_mut().map(|it| it.as_mut().poll(context))
         {
-            (self.waiting, self.permit, self.is_used) = (None, permit, false);
+            self.waiting = None;
+            self.permit = permit;
+            self.is_used = false;
         }
     }
 
@@ -60,7 +62,8 @@ impl PushTurn {
                 context.waker().wake_by_ref();
                 return false;
             }
-            (self.is_used, self.yields) = (true, bytes / BYTES_PER_WORKER);
+            self.is_used = true;
+            self.yields = bytes / BYTES_PER_WORKER;
             return true;
         }
         if self.waiting.is_none() {
@@ -83,7 +86,8 @@ impl PushTurn {
         if end == PollEnd::Yielded && self.yields > 0 {
             self.yields -= 1;
         } else {
-            (self.permit, self.yields) = (None, 0);
+            self.permit = None;
+            self.yields = 0;
         }
     }
 }
@@ -105,7 +109,8 @@ mod tests {
 
     /// Polls each connection twice, which covers the yield. Returns those that start a push.
     fn started(scheduler: &PushScheduler, turns: &mut [PushTurn], bytes: usize) -> Vec<usize> {
-        let (mut context, mut started) = (Context::from_waker(Waker::noop()), Vec::new());
+        let mut context = Context::from_waker(Waker::noop());
+        let mut started = Vec::new();
         for _ in 0..2 {
             for (index, turn) in turns.iter_mut().enumerate() {
                 turn.poll(&mut context);
@@ -119,7 +124,8 @@ mod tests {
 
     #[test]
     fn turns_are_limited_by_bytes_and_granted_in_order() {
-        let (scheduler, mut turns) = (PushScheduler::new(1), <[PushTurn; 4]>::default());
+        let scheduler = PushScheduler::new(1);
+        let mut turns = <[PushTurn; 4]>::default();
         let bytes = BYTES_PER_WORKER / 2;
         assert_eq!(started(&scheduler, &mut turns, bytes), [0, 1]);
         assert!(started(&scheduler, &mut turns, bytes).is_empty());
@@ -133,7 +139,8 @@ mod tests {
 
     #[test]
     fn oversized_list_keeps_its_turn_for_limited_yields() {
-        let (scheduler, mut turns) = (PushScheduler::new(1), <[PushTurn; 2]>::default());
+        let scheduler = PushScheduler::new(1);
+        let mut turns = <[PushTurn; 2]>::default();
         let bytes = BYTES_PER_WORKER * 2;
         assert_eq!(started(&scheduler, &mut turns, bytes), [0]);
         for _ in 0..2 {
@@ -146,7 +153,8 @@ mod tests {
 
     #[test]
     fn blocked_or_closed_connection_returns_its_turn() {
-        let (scheduler, mut turns) = (PushScheduler::new(1), <[PushTurn; 3]>::default());
+        let scheduler = PushScheduler::new(1);
+        let mut turns = <[PushTurn; 3]>::default();
         let bytes = BYTES_PER_WORKER * 2;
         assert_eq!(started(&scheduler, &mut turns, bytes), [0]);
         turns[0].end_poll(PollEnd::Waiting);

@@ -120,7 +120,8 @@ pub(super) async fn run(server: Server) {
         // Take the connections from before the recovery first, so that few clients move twice.
         // Leave those in random order, because the oldest may all have only this node's address.
         let recovered = voters.iter().map(|it| it.serving_for).min().unwrap_or_default();
-        let (mut all, now) = (server.registered_connections(), Instant::now());
+        let mut all = server.registered_connections();
+        let now = Instant::now();
         // The Python SDK renews its subscriptions only up to 30 s after a reconnect.
         all.retain(|it| it.moving_since().is_none() && !it.is_client(&["Nacos-Python-Client"]));
         all.sort_by_key(|it| recovered.saturating_sub(now - it.opened_at));
@@ -151,7 +152,8 @@ mod tests {
         has_restarted: bool,
         target: fn(usize, usize) -> usize,
     ) -> ([usize; 3], usize) {
-        let (mut nodes, mut moves) = (<[RebalanceProgress; 3]>::default(), 0);
+        let mut nodes = <[RebalanceProgress; 3]>::default();
+        let mut moves = 0;
         for round in 0..240 {
             let shares = shares(counts, round, has_restarted);
             for (at, node) in nodes.iter_mut().enumerate() {

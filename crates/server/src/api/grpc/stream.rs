@@ -93,7 +93,8 @@ impl PushStream {
         }
         let mut outbox = self.connection.outbox.lock();
         let source = PushLookup { server: &self.server, connection: &self.connection };
-        let (now, server) = (Instant::now(), &self.server);
+        let now = Instant::now();
+        let server = &self.server;
         let mut next = outbox.next(now, server.ip(), &source, || server.push_id());
         if next.is_none()
             && let Some(bytes) = outbox.large_list_bytes()

@@ -231,8 +231,8 @@ pub(super) async fn handle_unary(
     if kind.required_access().is_ai() && !server.app.ai_settings.is_enabled {
         return reject(error_output(kind, ai_support::disabled())).await;
     }
-    let (rates, is_counted) =
-        (&server.app.rate_limiter, kind.required_access() != RequiredAccess::Public);
+    let rates = &server.app.rate_limiter;
+    let is_counted = kind.required_access() != RequiredAccess::Public;
     if is_counted && !rates.allows_address(connection.peer.ip()) {
         return reject(rate_limited(server, connection, kind, ADDRESS_LIMIT)).await;
     }
@@ -303,7 +303,9 @@ async fn respond_large(context: RequestContext<'_>, query: ConfigQuery, bytes: u
     let Some(permit) = server.app.responses.reserve(bytes, server.app.deadline()).await else {
         return overloaded(RequestKind::ConfigQuery);
     };
-    let (handle, connection, caller) = (server.clone(), Arc::clone(connection), caller.clone());
+    let handle = server.clone();
+    let connection = Arc::clone(connection);
+    let caller = caller.clone();
     let respond = move || {
         let context = RequestContext { server: &handle, connection: &connection, caller: &caller };
         query.respond(context, query.find(&handle.app.node, &connection))
@@ -347,7 +349,8 @@ async fn serialize_response(
                     return rejection.clone().error_response();
                 }
             }
-            let (is_success, bytes) = (outcome.is_ok(), body.own_bytes());
+            let is_success = outcome.is_ok();
+            let bytes = body.own_bytes();
             let is_counted = bytes <= COUNTED_BYTES || !permit.is_empty();
             if !is_counted && !server.app.responses.try_reserve(&mut permit, bytes) {
                 if is_generic {

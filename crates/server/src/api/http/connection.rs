@@ -129,13 +129,15 @@ async fn accept_all(
         let http = builder(&handler);
         // Every request polls the token, which takes its lock, so connections do not share one.
         let stop = stop.child_token();
-        let (open, close) = (OpenConnection::new(&app.metrics), stop.clone());
+        let open = OpenConnection::new(&app.metrics);
+        let close = stop.clone();
         let served = app.connections.add(permit, Box::new(move || close.cancel()));
         match &app.http.tls {
             None => drop(connections.spawn(served.serve(run(http, stream, handler, stop, open)))),
             Some(tls) => {
                 let tracker = connections;
-                let (tls, connections) = (Arc::clone(tls), connections.clone());
+                let tls = Arc::clone(tls);
+                let connections = connections.clone();
                 let receive = async move {
                     let received =
                         tls.accept(stream, peer.ip(), Protocol::Http, &open.metrics, || ());

@@ -54,7 +54,8 @@ async fn serve((listener, app, tasks): (Arc<TcpListener>, App, Supervisor)) {
             reject(&stream, "503 Service Unavailable", "too many connections, try again later");
             continue;
         };
-        let (app, handler) = (app.clone(), handler.clone());
+        let app = app.clone();
+        let handler = handler.clone();
         tasks.spawn_cancelable(async move {
             let _permits = permits;
             serve_connection(&app, &handler, stream, peer.ip().to_canonical()).await;

@@ -341,7 +341,8 @@ pub(crate) mod tests {
 
     #[test]
     fn response_holds_permit_until_sent() {
-        let (all, mut permit) = (Budget::new("bytes", 5), BudgetPermit::default());
+        let all = Budget::new("bytes", 5);
+        let mut permit = BudgetPermit::default();
         assert!(all.try_reserve(&mut permit, 5));
         let response = attach_permit(respond(StatusCode::OK, &TEXT, "large"), permit);
         assert_eq!((all.used(), response.body().size_hint().exact()), (5, Some(5)));

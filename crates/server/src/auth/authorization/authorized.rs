@@ -69,7 +69,9 @@ impl Resource for GroupKey {
 
 impl Resource for ServiceKey {
     fn resource_path(&self) -> ResourcePath<'_> {
-        let (namespace, group, name) = (self.namespace(), self.group(), self.name());
+        let namespace = self.namespace();
+        let group = self.group();
+        let name = self.name();
         ResourcePath { namespace, group, kind: ResourceKind::Naming, name }
     }
 }

@@ -118,7 +118,9 @@ impl CallerContext {
     fn deny(&self, resource: &str, action: Action) -> Result<(), Denied> {
         let Session { user, auth_error, .. } = &*self.session;
         let reason = if user.is_empty() { auth_error } else { "authorization failed!" };
-        let (address, client, is_enforced) = (self.address, &*self.client, self.is_enforced);
+        let address = self.address;
+        let client = &*self.client;
+        let is_enforced = self.is_enforced;
         let request =
             DeniedRequest { user, address, client, resource, action, reason, is_enforced };
         self.denials.record(request);
@@ -183,7 +185,9 @@ impl Caller {
         is_enforced: bool,
     ) -> Self {
         let RequestOrigin { address, client, application, port, is_local: _ } = origin;
-        let (client, application, groups) = (client.into(), application.into(), Mutex::default());
+        let client = client.into();
+        let application = application.into();
+        let groups = Mutex::default();
         let context = CallerContext {
             session,
             address,
@@ -368,8 +372,8 @@ impl Caller {
     pub(crate) fn can_list(&self, key: &impl Resource) -> bool {
         self.context.as_ref().is_none_or(|context| {
             let path = key.resource_path();
-            let (permissions, action) =
-                (&context.session.permissions, path.required_action(Action::Read));
+            let permissions = &context.session.permissions;
+            let action = path.required_action(Action::Read);
             // `migration.json` needs the administer action, but in observe mode read permission is
             // enough to list it. Otherwise, the recorded denial would block `quorate auth enforce`.
             permissions.allows(action, path)
@@ -536,7 +540,8 @@ impl Caller {
     #[inline]
     pub(in crate::auth) fn session_and_origin(&self) -> Option<(&Arc<Session>, RequestOrigin<'_>)> {
         let context = self.context.as_deref()?;
-        let (application, port) = (&*context.application, context.port);
+        let application = &*context.application;
+        let port = context.port;
         let origin = RequestOrigin::new(context.address, &context.client);
         Some((&context.session, RequestOrigin { application, port, ..origin }))
     }

@@ -158,7 +158,8 @@ impl Passwords {
     ) -> Result<bool, AuthUnavailable> {
         let permit = self.acquire_permit().await?;
         self.checks.inc();
-        let (text, hashed) = (password.to_owned(), hash.to_owned());
+        let text = password.to_owned();
+        let hashed = hash.to_owned();
         let is_valid =
             compute(permit, move || bcrypt::verify(text, &hashed).unwrap_or(false)).await?;
         let until = Instant::now() + if is_valid { SUCCESS_TTL } else { FAILURE_TTL };

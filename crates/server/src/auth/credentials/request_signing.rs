@@ -39,7 +39,8 @@ fn signing_input(request: &SignedRequest<'_>, time_ms: u64, nonce: &str) -> Vec<
 /// # Errors
 /// The system random number generator failed.
 pub fn sign(secret: &[u8], request: &SignedRequest<'_>) -> Result<String, RandomError> {
-    let (time_ms, nonce) = (clock::unix_ms(), random_id()?);
+    let time_ms = clock::unix_ms();
+    let nonce = random_id()?;
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let tag = hmac::sign(&key, &signing_input(request, time_ms, &nonce));
     Ok(format!("{SCHEME}{time_ms}.{nonce}.{}", hex(tag.as_ref())))

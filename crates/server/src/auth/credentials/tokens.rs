@@ -183,7 +183,8 @@ mod tests {
         let key = SigningKey::from(b"ThisIsMyCustomSecretKey012345678".to_vec());
         let verify = |keys: &[SigningKey], token: &str, now| verify(keys, token, now);
         assert_eq!(verify(from_ref(&key), token, 1), Ok(claims(4_102_444_800)));
-        let (before, after) = (4_102_444_800, 4_102_444_801);
+        let before = 4_102_444_800;
+        let after = 4_102_444_801;
         assert!(verify(from_ref(&key), token, before).is_ok());
         assert_eq!(verify(from_ref(&key), token, after), Err("token expired!"));
         let other = SigningKey::from(vec![0; 32]);

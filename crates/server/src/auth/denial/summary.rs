@@ -148,7 +148,8 @@ impl Denials {
                 count: 0,
                 last_ms: 0,
             });
-            (row.count, row.last_ms) = (row.count + record.count, record.time_ms);
+            row.count += record.count;
+            row.last_ms = record.time_ms;
         }
         Ok(rows)
     }
@@ -182,7 +183,8 @@ mod tests {
     use super::*;
 
     fn denied_read<'a>(user: &'a str, client: &'a str, resource: &'a str) -> DeniedRequest<'a> {
-        let (address, action) = (IpAddr::from([127, 0, 0, 1]), Action::Read);
+        let address = IpAddr::from([127, 0, 0, 1]);
+        let action = Action::Read;
         DeniedRequest { user, address, client, resource, action, reason: "no", is_enforced: true }
     }
 

@@ -10,7 +10,9 @@ pub(in crate::auth) fn is_dn(pattern: &str) -> bool {
 pub(in crate::auth) fn normalize(dn: &str) -> String {
     let mut normalized = Vec::new();
     // Unescaped spaces are held back until it is known that they are inside a value.
-    let (mut spaces, mut at_start, mut in_value) = (0, true, false);
+    let mut spaces = 0;
+    let mut at_start = true;
+    let mut in_value = false;
     let mut rest = dn.as_bytes();
     while let Some((&first, after)) = rest.split_first() {
         rest = after;
@@ -21,14 +23,17 @@ pub(in crate::auth) fn normalize(dn: &str) -> String {
             }
             b',' | b'+' | b'=' if first != b'=' || !in_value => {
                 normalized.push(first);
-                (spaces, at_start, in_value) = (0, true, first == b'=');
+                spaces = 0;
+                at_start = true;
+                in_value = first == b'=';
                 continue;
             }
             b'\\' => unescape(&mut rest),
             other => other,
         };
         normalized.extend(std::iter::repeat_n(b' ', spaces));
-        (spaces, at_start) = (0, false);
+        spaces = 0;
+        at_start = false;
         if b",+=\\".contains(&byte) {
             normalized.extend(format!("\\{byte:02x}").bytes());
         } else {

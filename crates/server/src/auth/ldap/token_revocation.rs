@@ -111,7 +111,8 @@ impl LdapTokens {
             // are tracked again.
             self.version.fetch_add(1, Ordering::Release);
         }
-        let (subject, requested) = (claims.subject(), Instant::now());
+        let subject = claims.subject();
+        let requested = Instant::now();
         self.recheck_early(subject.clone());
         let new = TrackedCredential { claims, subject, is_revoked: false, requested };
         tracked.insert(credential.into(), new);
@@ -191,7 +192,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn revoked_credential_requests_recheck_at_limited_rate() {
-        let (tokens, ada) = (LdapTokens::default(), credential("ada", &[], &[]));
+        let tokens = LdapTokens::default();
+        let ada = credential("ada", &[], &[]);
         let requests_recheck = || {
             tokens.is_revoked(&ada);
             tokens.early_subjects().now_or_never().is_some()

@@ -93,8 +93,8 @@ impl IssuerFiles {
         authorities: Option<(PathBuf, Vec<CertificateDer<'static>>)>,
         secrets: Option<(PathBuf, ClientSecrets)>,
     ) -> Self {
-        let ((ca_file, authorities), (secret_file, secrets)) =
-            (authorities.unzip(), secrets.unzip());
+        let (ca_file, authorities) = authorities.unzip();
+        let (secret_file, secrets) = secrets.unzip();
         let authorities = authorities.unwrap_or_default();
         Self {
             ca_file,
@@ -143,7 +143,8 @@ impl IssuerFiles {
         let mut logged = Vec::new();
         while self.ca_file.is_some() || self.secret_file.is_some() {
             sleep(RELOAD_INTERVAL).await;
-            let (files, expiry) = (Arc::clone(&self), Arc::clone(&expiry));
+            let files = Arc::clone(&self);
+            let expiry = Arc::clone(&expiry);
             let errors = blocking::run(move || files.reload(&expiry)).await;
             for (setting, error) in errors.iter().filter(|error| !logged.contains(*error)) {
                 tracing::error!(setting, error, "cannot reload file; keeping its previous content");

@@ -135,8 +135,9 @@ impl IssuerClaims {
         let (user, roles) =
             self.grants(mappings).ok_or("no role mapping matches the token's claims")?;
         let permissions = Arc::new(role_permissions(state, roles.iter().map(String::as_str)));
-        let (user, credential, expires_at) =
-            (user.into(), self.credential().into(), expires_at.min(self.expires_at()));
+        let user = user.into();
+        let credential = self.credential().into();
+        let expires_at = expires_at.min(self.expires_at());
         let used = AtomicU64::default();
         Ok(Session {
             user,
@@ -226,7 +227,8 @@ impl IssuerClaims {
     /// The result becomes part of the login token, which is sent with every request and must stay
     /// small.
     pub(super) fn minimized(&self, mappings: &[Issuer], audience: &str) -> Self {
-        let (subject, mut brief) = (self.subject(), Map::new());
+        let subject = self.subject();
+        let mut brief = Map::new();
         for (claim, pattern) in mappings.iter().flat_map(|it| &it.claims) {
             let first = Cell::new(None);
             let is_found = claim_matches(&self.0, claim, |it| {

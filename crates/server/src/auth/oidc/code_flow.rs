@@ -217,7 +217,9 @@ impl Auth {
         let random = || {
             random_string(RANDOM_CHARS).map_err(|error| OidcLoginError::Provider(error.to_string()))
         };
-        let (state, nonce, verifier) = (random()?, random()?, random()?);
+        let state = random()?;
+        let nonce = random()?;
+        let verifier = random()?;
         let challenge = base64::encode_url_safe(digest(&SHA256, verifier.as_bytes()).as_ref());
         let mut address = format!("{endpoint}{}", if endpoint.contains('?') { '&' } else { '?' });
         address.push_str(&form(&[
@@ -382,7 +384,8 @@ impl Auth {
             login.map_or_else(|| id_claims.clone(), |login| id_claims.with_login(login));
         let session = id_claims.session(&snapshot.state, u64::MAX).map_err(denied)?;
         let ttl = self.token_ttl().as_secs();
-        let (sub, exp) = (session.user.to_string(), clock::unix_ms() / 1000 + ttl);
+        let sub = session.user.to_string();
+        let exp = clock::unix_ms() / 1000 + ttl;
         let claims = Claims { sub, exp, cid: id_claims.credential() };
         let key = self.signing_keys(&snapshot.state).into_iter().next();
         let token = key
@@ -423,7 +426,8 @@ impl OidcKeyCache {
     ) -> Result<IssuedTokens, ProviderError> {
         let client = &*issuer.audience;
         let secret = self.files.client_secret(&issuer.url, client);
-        let (mut params, mut authorization) = (grant, None);
+        let mut params = grant;
+        let mut authorization = None;
         let auth_methods = &discovery.token_endpoint_auth_methods_supported;
         match secret.as_deref() {
             None => params.push(("client_id", client)),

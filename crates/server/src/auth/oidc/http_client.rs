@@ -125,7 +125,8 @@ impl ProviderUrl {
         } else {
             Method::GET
         };
-        let (url, body) = (self.0.clone(), form.unwrap_or_default().into());
+        let url = self.0.clone();
+        let body = form.unwrap_or_default().into();
         let request = HttpRequest { method, url, headers, body, timeout: REQUEST_TIMEOUT };
         let failed = |error| ProviderError::Request { url: self.0.to_string(), error };
         let response = client.send(request).await.map_err(failed)?;
@@ -135,7 +136,8 @@ impl ProviderUrl {
             return body.map_err(failed);
         }
         let error: OAuthErrorResponse = parse_json(&body.unwrap_or_default()).unwrap_or_default();
-        let (url, reason) = (self.0.to_string(), error.reason());
+        let url = self.0.to_string();
+        let reason = error.reason();
         Err(ProviderError::Status { url, status, code: error.error, reason })
     }
 }

@@ -105,7 +105,8 @@ impl Auth {
         if failures.should_skip(&issuer.url) {
             return failed("skipped after repeated timeouts of the OIDC provider");
         }
-        let (user_id, secrets) = (claims.user_id(), &self.settings.secrets);
+        let user_id = claims.user_id();
+        let secrets = &self.settings.secrets;
         let Some(refresh_token) = encryption::decrypt(secrets, &user_id, &stored.sealed) else {
             return failed("cannot decrypt the refresh token with the configured cluster secrets");
         };

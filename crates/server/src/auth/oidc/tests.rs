@@ -17,10 +17,8 @@ fn issuers() -> OidcKeyCache {
 /// Builds and parses a JWK Set that has one EC key for each key ID in `names`, plus keys that must
 /// be ignored. The EC key is the example in RFC 7517, appendix A.1.
 fn keys(names: &[&str]) -> Keys {
-    let (x, y) = (
-        "MKBCTNIcKUSDii11ySs3526iDZ8AiTo7Tu6KPAqv7D4",
-        "4Etl6SRW2YiLUrN5vfvVHuhp7x8PxltmWWlbbM4IFyM",
-    );
+    let x = "MKBCTNIcKUSDii11ySs3526iDZ8AiTo7Tu6KPAqv7D4";
+    let y = "4Etl6SRW2YiLUrN5vfvVHuhp7x8PxltmWWlbbM4IFyM";
     let key = |name: &&str| json!({"kty": "EC", "crv": "P-256", "x": x, "y": y, "kid": name});
     let mut keys: Vec<_> = names.iter().map(key).collect();
     keys.push(json!({"kty": "oct", "k": "c2VjcmV0", "kid": "secret"}));
@@ -43,7 +41,8 @@ fn keys_are_fetched_once_a_minute_and_cached_for_a_day() {
     let take = |keys, after| {
         issuers.cache.lock().get_mut(URL).unwrap().finish_fetch(keys, started + after);
     };
-    let (second, minute) = (Duration::from_secs(1), Duration::from_mins(1));
+    let second = Duration::from_secs(1);
+    let minute = Duration::from_mins(1);
     assert!(!knows("a", second) && expected(second));
     take(Ok(keys(&["a"])), second);
     let known = ["a", "b", "secret", "other", "long", "new"].map(|id| knows(id, second));
@@ -272,7 +271,8 @@ fn issuer_record_is_compatible_with_previous_release() {
 
 #[test]
 fn token_without_key_id_is_not_tried_against_many_keys() {
-    let (issuers, now) = (issuers(), Instant::now());
+    let issuers = issuers();
+    let now = Instant::now();
     let entry = json!({"url": URL, "audience": "q", "claims": {}, "roles": []});
     let entries = [serde_json::from_value(entry).unwrap()];
     let parts =

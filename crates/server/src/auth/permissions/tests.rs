@@ -5,7 +5,9 @@ use super::*;
 fn resource_path(text: &str) -> ResourcePath<'_> {
     let mut parts = text.splitn(4, [':', '/']);
     let mut next = || parts.next().unwrap();
-    let (namespace, group, kind) = (next(), next(), next());
+    let namespace = next();
+    let group = next();
+    let kind = next();
     let kind = ResourceKind::ALL.into_iter().find(|known| known.name() == kind).unwrap();
     ResourcePath { namespace, group, kind, name: next() }
 }

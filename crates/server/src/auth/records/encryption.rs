@@ -30,7 +30,8 @@ pub(crate) fn decrypt(
     let bytes = base64::decode(ciphertext)?;
     let (nonce, ciphertext) = bytes.split_first_chunk::<NONCE_LEN>()?;
     secrets.iter().find_map(|secret| {
-        let (nonce, mut ciphertext) = (Nonce::assume_unique_for_key(*nonce), ciphertext.to_vec());
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let mut ciphertext = ciphertext.to_vec();
         let opened = key(secret)?.open_in_place(
             nonce,
             Aad::from(associated_data.as_bytes()),

@@ -101,7 +101,8 @@ mod tests {
             hasher.hash_one(format!("always.the.same.{md5}").as_str())
         });
         // `HashMap` uses the low bits and the top seven bits of a hash.
-        let (mut low, mut high) = (vec![0; 1024], vec![0; 128]);
+        let mut low = vec![0; 1024];
+        let mut high = vec![0; 128];
         for hash in hashes {
             low[usize::try_from(hash % 1024).unwrap()] += 1;
             high[usize::try_from(hash >> 57).unwrap()] += 1;

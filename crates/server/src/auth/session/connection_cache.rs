@@ -47,7 +47,8 @@ struct TokenUse {
 impl TokenUse {
     fn new(token: &str, origin: RequestOrigin<'_>, time: CacheEpoch, caller: Caller) -> Self {
         let texts = [token.as_bytes(), origin.client.as_bytes()].concat().into();
-        let (address, application) = (origin.address, origin.application.into());
+        let address = origin.address;
+        let application = origin.application.into();
         Self { texts, token_bytes: token.len(), address, application, time, caller }
     }
 
@@ -69,7 +70,8 @@ impl TokenUse {
 /// Compares two tokens in constant time, sixteen bytes at a time.
 #[inline]
 fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
-    let ((words, rest), (other_words, other_rest)) = (one.as_chunks(), other.as_chunks());
+    let (words, rest) = one.as_chunks();
+    let (other_words, other_rest) = other.as_chunks();
     let is_equal =
         words.iter().zip(other_words).fold(rest.ct_eq(other_rest), |is_equal, (a, b)| {
             is_equal & u128::from_ne_bytes(*a).ct_eq(&u128::from_ne_bytes(*b))

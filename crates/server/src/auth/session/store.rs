@@ -102,8 +102,9 @@ impl Auth {
             }
             None => self.user_permissions(snapshot, name, &user),
         };
-        let (user, credential, is_unrestricted) =
-            (name.into(), credential.into(), role_filter.is_none());
+        let user = name.into();
+        let credential = credential.into();
+        let is_unrestricted = role_filter.is_none();
         let used = AtomicU64::default();
         Ok(Session {
             user,
@@ -124,7 +125,8 @@ impl Auth {
         name: &str,
         user: &User,
     ) -> Arc<PermissionSet> {
-        let (version, state) = (snapshot.version, &snapshot.state);
+        let version = snapshot.version;
+        let state = &snapshot.state;
         let cache = self.cache.read();
         if let Some(permissions) = cache.permissions.get(name).filter(|_| cache.version == version)
         {

@@ -110,7 +110,8 @@ impl Migration {
             nacos.set_max_retries(follow::MAX_RETRIES);
             quorate.set_max_retries(follow::MAX_RETRIES);
         }
-        let (servers, selection) = (PerSide { nacos: &nacos, quorate: &quorate }, &self.selection);
+        let servers = PerSide { nacos: &nacos, quorate: &quorate };
+        let selection = &self.selection;
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => self.copy_server(servers, admin).await,
             MigrationStep::Follow(options) => {
@@ -226,7 +227,8 @@ impl Migration {
         baseline: Baseline,
         saves_baseline: bool,
     ) -> Copier<'a> {
-        let (replaces, is_dry_run) = (self.replaces, self.is_dry_run());
+        let replaces = self.replaces;
+        let is_dry_run = self.is_dry_run();
         Copier { quorate, admin: Some(admin), baseline, replaces, is_dry_run, saves_baseline }
     }
 

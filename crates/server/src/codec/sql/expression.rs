@@ -311,7 +311,8 @@ impl Parser<'_, '_> {
     }
 
     fn word(&mut self, word: &[u8]) -> Parsed {
-        let (token, mut after) = (self.statement.token, *self.statement);
+        let token = self.statement.token;
+        let mut after = *self.statement;
         after.advance();
         let is_literal = matches!(after.token, Token::Text { .. } | Token::Word([b'0', b'x', ..]));
         if token.is_any(&INTRODUCERS) && (is_literal || after.token.is("x")) {

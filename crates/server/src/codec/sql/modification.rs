@@ -92,7 +92,8 @@ fn new_row(
     line: usize,
 ) -> Result<StoredRow, Cause> {
     if values.len() != columns.len() {
-        let (found, expected) = (values.len(), columns.len());
+        let found = values.len();
+        let expected = columns.len();
         return Err(Cause::Syntax(format!(
             "the row on line {line} has {found} values for {expected} columns"
         )));
@@ -286,7 +287,8 @@ pub(super) fn copy(
     }
     let columns = target_columns(table, listed)?;
     loop {
-        let (line, text) = (data.line, data.take_line());
+        let line = data.line;
+        let text = data.take_line();
         if text == b"\\." || text.is_empty() && data.rest.is_empty() {
             return Ok(());
         }

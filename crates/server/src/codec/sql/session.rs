@@ -91,7 +91,8 @@ pub(super) fn execute(script: &[u8], dialect: SqlDialect) -> Result<Dump, SqlErr
         session.step()?;
     }
     if let Some(line) = session.transaction {
-        (session.line, session.verb) = (line, "begin".to_owned());
+        session.line = line;
+        session.verb = "begin".to_owned();
         session.fail_uncommitted(&Cause::Inexact("the transaction is never committed".to_owned()));
     }
     session.catalog.finish(session.warnings)
@@ -149,7 +150,8 @@ impl<'a> SqlSession<'a> {
 
     /// Moves the lexer past the statement. Returns the Nacos tables of writes nested inside it.
     fn scan(&mut self, first: Token<'a>) -> Result<Vec<QualifiedName>, SqlError> {
-        let (mut previous, mut nested) = (first, Vec::new());
+        let mut previous = first;
+        let mut nested = Vec::new();
         loop {
             let token = self.lexer.next()?;
             let is_bracketed = token == Token::Symbol(b'[')

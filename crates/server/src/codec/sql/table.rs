@@ -237,7 +237,8 @@ impl Table {
             // next higher one, so that it sorts after the earlier rows.
             if let Some(nid) = row.values.get_mut("nid") {
                 let number = nid.integer().unwrap_or(last_nid.saturating_add(1));
-                (*nid, last_nid) = (SqlValue::Integer(number), last_nid.max(number));
+                *nid = SqlValue::Integer(number);
+                last_nid = last_nid.max(number);
             }
             let known = row.values.into_iter().filter_map(|(name, value)| match value {
                 SqlValue::Text(text) => Some((name, text)),

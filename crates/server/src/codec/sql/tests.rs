@@ -148,7 +148,8 @@ fn inexact_statements_fail_with_line_and_verb() {
 
 #[test]
 fn literals_are_decoded_by_dialect() {
-    let (mysql, standard) = ("SET NAMES utf8mb4;", "SET standard_conforming_strings = on;");
+    let mysql = "SET NAMES utf8mb4;";
+    let standard = "SET standard_conforming_strings = on;";
     let plain = "SET sql_mode='NO_BACKSLASH_ESCAPES';";
     let restored = format!("SET @old=@@sql_mode; {plain} SET sql_mode=@old;");
     for (header, literal, expected) in [

@@ -23,8 +23,8 @@ impl<'a> TextEditor<'a> {
         kept: &[&'a OutlineEntry],
         keys: Vec<CopiedKey<'a>>,
     ) -> Vec<CopiedKey<'a>> {
-        let (siblings, mut last) =
-            (SiblingIndex::new(kept.to_vec(), &self.order, self.profile), Vec::new());
+        let siblings = SiblingIndex::new(kept.to_vec(), &self.order, self.profile);
+        let mut last = Vec::new();
         for (path, keys) in group_by(keys, CopiedKey::outer_path) {
             let Some(next) = kept.get(siblings.slot(path, position(&keys))) else {
                 last.extend(keys);
@@ -47,7 +47,8 @@ impl<'a> TextEditor<'a> {
         removed: &[&OutlineEntry],
         keys: Vec<CopiedKey<'a>>,
     ) {
-        let (keys, last_kept) = (self.add_between(kept, keys), kept.last());
+        let keys = self.add_between(kept, keys);
+        let last_kept = kept.last();
         let Some(last) = mapping.children.last() else {
             if !keys.is_empty() {
                 let entries = self.renderer.between_braces(keys, self.indent_of(mapping));

@@ -47,7 +47,8 @@ impl<'a> SiblingIndex<'a> {
     ) -> Self {
         let mut groups: HashMap<_, (_, Vec<_>)> = HashMap::new();
         for (before, entry) in entries.iter().enumerate() {
-            let (position, after) = (order.get(&(profile, &*entry.path)), before + 1);
+            let position = order.get(&(profile, &*entry.path));
+            let after = before + 1;
             for parent in prefixes(&entry.path).chain([""]) {
                 let (end, shared) = groups.entry(parent).or_default();
                 *end = after;
@@ -56,7 +57,8 @@ impl<'a> SiblingIndex<'a> {
         }
         for (_, shared) in groups.values_mut() {
             shared.sort_by_key(|it| it.position);
-            let (mut after, mut before) = (0, usize::MAX);
+            let mut after = 0;
+            let mut before = usize::MAX;
             shared.iter_mut().for_each(|it| [after, it.after] = [after.max(it.after); 2]);
             shared.iter_mut().rev().for_each(|it| [before, it.before] = [before.min(it.before); 2]);
         }
@@ -69,12 +71,13 @@ impl<'a> SiblingIndex<'a> {
     /// follows the entries that share the most of its path.
     pub(super) fn slot(&self, path: &str, position: usize) -> usize {
         let mut groups = prefixes(path).chain([""]).filter_map(|it| self.groups.get(it)).peekable();
-        let (fallback, mut slot) = (groups.peek().map_or(0, |(end, _)| *end), None);
+        let fallback = groups.peek().map_or(0, |(end, _)| *end);
+        let mut slot = None;
         for (_, shared) in groups {
             let (earlier, later) =
                 shared.split_at(shared.partition_point(|it| it.position <= position));
-            let (after, before) =
-                (earlier.last().map(|it| it.after), later.first().map(|it| it.before));
+            let after = earlier.last().map(|it| it.after);
+            let before = later.first().map(|it| it.before);
             if slot.is_none() || before.is_none() || after <= before {
                 slot = after.or(before);
             }
@@ -117,7 +120,8 @@ impl<'a> DocumentIndex<'a> {
 
     /// Returns `None` if the key needs a new document.
     pub(super) fn find(&self, key: &ProfileKey, value: &KeyedValue) -> Option<usize> {
-        let ([first, last], name) = (*self.ends.get(&*key.profile)?, camel_case(&key.path));
+        let [first, last] = *self.ends.get(&*key.profile)?;
+        let name = camel_case(&key.path);
         let same = self.has_same_documents.then_some(value.document);
         same.into_iter().chain([last, first]).find(|at| match &*key.profile {
             "" => *at < self.first_with_profile || !self.specific.contains(&name),

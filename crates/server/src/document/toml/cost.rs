@@ -95,7 +95,8 @@ pub(super) fn check(text: &str, memory: usize) -> Result<(), ParseLimit> {
 pub(crate) fn excess_depth_at(text: &str) -> Option<usize> {
     // `open` holds, for each open bracket, the depth that it adds: one level, plus one for each dot
     // in its key. `parts` counts the dots in the current key.
-    let (mut open, mut parts) = (Vec::new(), 0);
+    let mut open = Vec::new();
+    let mut parts = 0;
     let mut depth = 0;
     for token in Source::new(text).lex() {
         match token.kind() {

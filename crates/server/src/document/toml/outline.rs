@@ -25,11 +25,13 @@ pub(in crate::document) fn read(text: &str) -> Option<OutlineEntry> {
     let mut children = reader.pairs("")?;
     let mut lists = HashSet::new();
     while reader.take("[") {
-        let (start, is_list) = (reader.end - 1, reader.take("["));
+        let start = reader.end - 1;
+        let is_list = reader.take("[");
         let path = reader.path("")?;
         while reader.take("]") {}
         lists.extend(is_list.then(|| path.clone()));
-        let (header_end, pairs) = (reader.end, reader.pairs(&path)?);
+        let header_end = reader.end;
+        let pairs = reader.pairs(&path)?;
         let span = start..pairs.last().map_or(header_end, |it| it.span.end);
         children.push(match prefixes(&path).filter(|it| lists.contains(*it)).last() {
             Some(list) => OutlineEntry::new(list.to_owned(), EntryShape::Statement, span),

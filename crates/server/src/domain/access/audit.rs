@@ -79,7 +79,8 @@ pub(crate) async fn list(
     let cursor_time = paging.and_then(|paging| paging.after).map(|cursor| cursor.time_ms);
     filter.until_ms = filter.until_ms.into_iter().chain(cursor_time).min();
     let query = AUDIT_RECORDS.query_all(node, filter.clone());
-    let (state, local_filter) = (node.store().snapshot(), filter.clone());
+    let state = node.store().snapshot();
+    let local_filter = filter.clone();
     let replicated = tokio::task::spawn_blocking(move || {
         let changes = replicated::records(&state).filter(|record| local_filter.matches(record));
         let mut found = FoundRecords { records: changes.collect(), ..FoundRecords::default() };
@@ -127,7 +128,8 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
         return false;
     }
     let until = Instant::now() + REPLICATION_TIMEOUT;
-    let (event, node_id) = (event.clone().truncated(), audit.node.clone());
+    let event = event.clone().truncated();
+    let node_id = audit.node.clone();
     let record =
         AuditRecord { time_ms: clock::unix_ms(), node: node_id, event, count: 1, gray_name: None };
     loop {
@@ -160,7 +162,8 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
             Operation::Insert | Operation::Update => "publish",
             Operation::Delete => "remove",
         };
-        let (action, resource) = (action.to_owned(), entry.key.resource_path().to_string());
+        let action = action.to_owned();
+        let resource = entry.key.resource_path().to_string();
         let event =
             AuditEvent { actor: Actor::default(), action, resource, outcome: Outcome::Done };
         let gray_name = entry.gray_name().map(str::to_owned);
@@ -176,7 +179,8 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
             found.is_cut = true;
             return;
         }
-        (left, bytes_left) = (left - 1, bytes_left - entry.bytes());
+        left -= 1;
+        bytes_left -= entry.bytes();
         let history = match entry.read() {
             Ok(history) => history,
             Err(error) => {
@@ -240,7 +244,8 @@ pub(crate) async fn check(node: &Node) -> ClusterAuditCheck {
 }
 
 async fn verify_local_log(node: &Node, audit: &Arc<AuditLog>) -> bool {
-    let (node, audit) = (node.clone(), Arc::clone(audit));
+    let node = node.clone();
+    let audit = Arc::clone(audit);
     let checked = tokio::task::spawn_blocking(move || check_local(&node, &audit)).await;
     let cause = match checked {
         Ok(Ok(node_check)) => node_check.checked.fault,

@@ -121,8 +121,8 @@ pub(crate) async fn import(
         transaction.check_level(level).await?;
     }
     let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
-    let (unsupported, state): (Vec<_>, _) =
-        (unsupported.cloned().collect(), transaction.node.store().snapshot());
+    let unsupported: Vec<_> = unsupported.cloned().collect();
+    let state = transaction.node.store().snapshot();
     let matched =
         tokio::task::spawn_blocking(move || regex_permissions::matched(&state, unsupported));
     // The configs that match each regular expression only add detail to the report, so a failed
@@ -144,7 +144,8 @@ fn plan(
     matched: &BTreeMap<String, String>,
 ) -> (Vec<KvOp>, ImportReport) {
     let AccessImport { users, roles, replace, dry_run: _ } = request;
-    let (mut writes, mut report) = (Vec::new(), ImportReport::default());
+    let mut writes = Vec::new();
+    let mut report = ImportReport::default();
     for role in roles {
         plan_role(state, role, matched, *replace, &mut writes, &mut report);
     }

@@ -36,7 +36,8 @@ pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
         if node.status().role != Role::Leader {
             continue;
         }
-        let (state, now) = (node.store().snapshot(), node.monotonic_time());
+        let state = node.store().snapshot();
+        let now = node.monotonic_time();
         last_run = now;
         let writes = expired_removals(&state, now);
         if !writes.is_empty() {
@@ -71,7 +72,8 @@ pub(crate) async fn run_maintenance(node: &Node, access: &Auth) {
 async fn token_expired(node: &Node, since: MonotonicTime) {
     loop {
         sleep(TOKEN_CHECK_INTERVAL).await;
-        let (state, now) = (node.store().snapshot(), node.monotonic_time());
+        let state = node.store().snapshot();
+        let now = node.monotonic_time();
         let mut tokens = state.kv_entries_with_prefix(Table::Token, "");
         if tokens.any(|(_, token)| token.is_live(since) && !token.is_live(now)) {
             return;
@@ -125,7 +127,8 @@ mod tests {
     fn after(writes: [(u64, Vec<KvOp>); 2]) -> State {
         let mut state = State::default();
         for (revision, (time, writes)) in (1..).zip(writes) {
-            let (id, command) = (ProposalId::default(), Command::KvTransaction(writes));
+            let id = ProposalId::default();
+            let command = Command::KvTransaction(writes);
             state.apply(Revision(revision), &Proposal { id, time: Timestamp::at(time), command });
         }
         state

@@ -38,7 +38,8 @@ pub(crate) async fn store_login(
 ) -> Option<String> {
     let AccessTransaction { node, access, deadline, actor: _ } = transaction;
     let user_id = oidc_login.user_id();
-    let (key, token_key) = (login_key(&user_id), refresh_token_key(&user_id));
+    let key = login_key(&user_id);
+    let token_key = refresh_token_key(&user_id);
     // The same user may be logging in through another node, so use compare-and-set.
     let written = update_kv(node, Subject::Access, deadline, |state| {
         let login_ttl_ms = login_ttl_ms(state, &key, node.monotonic_time(), access.token_ttl());
@@ -121,7 +122,8 @@ async fn revalidate(
     if node.status().role != Role::Leader {
         return None;
     }
-    let (key, token_key) = (login_key(&user_id), refresh_token_key(&user_id));
+    let key = login_key(&user_id);
+    let token_key = refresh_token_key(&user_id);
     let ((login, _), (token, at)) = node.store().with_state(|state| {
         read_versioned::<Login>(state, &key).zip(read_versioned::<RefreshToken>(state, &token_key))
     })?;
@@ -144,7 +146,8 @@ async fn revalidate(
     let transaction =
         AccessTransaction { node, access, actor: &actor, deadline: Instant::now() + WRITE_TIMEOUT };
     let ended = transaction.commit("login end", &next.name, |state| {
-        let (now, token_ttl) = (node.monotonic_time(), access.token_ttl());
+        let now = node.monotonic_time();
+        let token_ttl = access.token_ttl();
         let writes = revocation_writes(state, user_id.as_str(), at, &next, now, token_ttl);
         let is_over = !writes.is_empty();
         Ok((writes, is_over))
@@ -170,7 +173,8 @@ fn revocation_writes(
     now: MonotonicTime,
     token_ttl: Duration,
 ) -> Vec<KvOp> {
-    let (key, token_key) = (login_key(user_id), refresh_token_key(user_id));
+    let key = login_key(user_id);
+    let token_key = refresh_token_key(user_id);
     let is_same =
         read_versioned::<RefreshToken>(state, &token_key).is_some_and(|(_, written)| written == at);
     let Some((_, before)) = read_versioned::<Login>(state, &key).filter(|_| is_same) else {
@@ -190,7 +194,8 @@ mod tests {
     const HOUR_MS: u64 = 60 * 60 * 1000;
 
     fn apply(state: &mut State, revision: u64, time: u64, writes: Vec<KvOp>) {
-        let (id, command) = (ProposalId::default(), Command::KvTransaction(writes));
+        let id = ProposalId::default();
+        let command = Command::KvTransaction(writes);
         state.apply(Revision(revision), &Proposal { id, time: Timestamp::at(time), command });
     }
 
@@ -207,7 +212,8 @@ mod tests {
 
     #[test]
     fn revocation_record_outlives_all_tokens() {
-        let (ttl, now) = (Duration::from_hours(5), HOUR_MS);
+        let ttl = Duration::from_hours(5);
+        let now = HOUR_MS;
         let revocation_writes = |state: &State, at| {
             revocation_writes(state, "p", Revision(at), &login("b"), MonotonicTime(now), ttl)
         };

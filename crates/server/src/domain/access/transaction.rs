@@ -132,7 +132,8 @@ impl AccessTransaction<'_> {
     }
 
     fn record(&self, actor: &Actor, action: &str, resource: &str) -> AuditRecord {
-        let (action, resource) = (action.to_owned(), resource.to_owned());
+        let action = action.to_owned();
+        let resource = resource.to_owned();
         let event = AuditEvent { actor: actor.clone(), action, resource, outcome: Outcome::Done };
         let event = event.truncated();
         let node = format!("{:016x}", self.node.id());

@@ -215,7 +215,8 @@ impl NewToken {
     /// Returns the write that stores the token. A token without a lifetime serves as the user's
     /// password.
     fn write(&self, user: &str, roles: Option<BTreeSet<String>>, lifetime_ms: Option<u64>) -> KvOp {
-        let (user, digest) = (user.to_owned(), token_digest(&self.text));
+        let user = user.to_owned();
+        let digest = token_digest(&self.text);
         let record = ApiToken { user, digest, roles, is_password: lifetime_ms.is_none() };
         with_ttl(put(token_key(&self.id), &record, None), lifetime_ms)
     }

@@ -224,7 +224,9 @@ impl<'a> McpCatalog<'a> {
         versions: impl Iterator<Item = CatalogVersion<'v>>,
         query: &CatalogQuery,
     ) -> McpCatalogPage {
-        let (mut page, mut bytes, mut last) = (McpCatalogPage::default(), 0, None);
+        let mut page = McpCatalogPage::default();
+        let mut bytes = 0;
+        let mut last = None;
         for (count, version) in versions.enumerate() {
             let entry = self.entry(&version).ok().flatten().filter(|entry| query.selects(entry));
             let is_full = page.entries.len() >= query.limit || bytes >= MAX_PAGE_BYTES;

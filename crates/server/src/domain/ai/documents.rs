@@ -123,7 +123,9 @@ pub(crate) fn parse_object(field: &str, json: &[u8], memory: usize) -> Result<Js
 
 /// Returns the deepest nesting of objects and arrays in a JSON text.
 fn depth(json: &[u8]) -> usize {
-    let (mut current, mut deepest, mut is_in_string) = (0_usize, 0, false);
+    let mut current = 0_usize;
+    let mut deepest = 0;
+    let mut is_in_string = false;
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match (byte, is_in_string) {

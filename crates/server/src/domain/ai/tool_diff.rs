@@ -115,14 +115,16 @@ pub(crate) fn summarize_changes(before: &Value, after: &Value) -> Option<String>
 }
 
 fn compare_within(before: &Value, after: &Value, budget: WorkBudget) -> ToolsDiff {
-    let (old_tools, new_tools) = (tools_by_name(before), tools_by_name(after));
+    let old_tools = tools_by_name(before);
+    let new_tools = tools_by_name(after);
     let names: BTreeSet<&str> = old_tools.keys().chain(new_tools.keys()).copied().collect();
     let absent = NamedTool::default();
     let mut comparison = ToolComparison { budget, listed: 0 };
     let mut tools: Vec<_> =
         comparison.changed(ALL_TOOLS, specification_changes(before, after)).into_iter().collect();
     for name in names {
-        let (old, new) = (old_tools.get(name), new_tools.get(name));
+        let old = old_tools.get(name);
+        let new = new_tools.get(name);
         tools.extend(comparison.tool(name, old.unwrap_or(&absent), new.unwrap_or(&absent)));
     }
     tools.sort_by(|left, right| left.name.cmp(&right.name));
@@ -220,7 +222,8 @@ impl ToolComparison {
         let mut changes = Vec::new();
         // An empty output schema promises nothing, so it counts as none.
         for name in changed_fields(Some(before), Some(after)) {
-            let (old, new) = (field(Some(before), name), field(Some(after), name));
+            let old = field(Some(before), name);
+            let new = field(Some(after), name);
             let output = |kind, impact, message: &str| ToolChange {
                 part: ToolPart::Output,
                 ..ToolChange::new(kind, impact, name, message.to_owned())
@@ -228,7 +231,8 @@ impl ToolComparison {
             match (name, old, new) {
                 ("inputSchema", _, _) => {
                     let any = json!({"type": "object"});
-                    let (old, new) = (old.unwrap_or(&any), new.unwrap_or(&any));
+                    let old = old.unwrap_or(&any);
+                    let new = new.unwrap_or(&any);
                     changes.extend(compare_schemas(old, new, ToolPart::Input, &self.budget));
                 }
                 ("outputSchema", Some(old), Some(new)) => {
@@ -307,7 +311,8 @@ fn meta_changes(old: &NamedTool<'_>, new: &NamedTool<'_>) -> Vec<ToolChange> {
         changes.push(ToolChange::new(kind, impact, "enabled", message.to_owned()));
     }
     for name in changed_fields(old.meta, new.meta) {
-        let (before, after) = (field(old.meta, name), field(new.meta, name));
+        let before = field(old.meta, name);
+        let after = field(new.meta, name);
         if name != "enabled" || [before, after].into_iter().flatten().any(|it| !it.is_boolean()) {
             changes.push(field_change(name, before, after));
         }

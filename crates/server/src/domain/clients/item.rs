@@ -41,8 +41,8 @@ impl ItemName {
     }
 
     pub(crate) fn config_key(&self) -> Option<GroupKey> {
-        let (namespace, group) =
-            (NamespaceId::parse(&self.namespace).ok()?, Group::parse(&self.group).ok()?);
+        let namespace = NamespaceId::parse(&self.namespace).ok()?;
+        let group = Group::parse(&self.group).ok()?;
         let name =
             DataId::parse(&self.name).ok().filter(|_| self.kind == ClientItemKind::Config)?;
         Some(GroupKey::new(&namespace, &group, &name))

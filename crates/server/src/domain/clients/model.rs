@@ -168,7 +168,8 @@ pub(crate) async fn search(
     let is_indexed = method != ProcessSearch::Complete;
     let params = ClientsParams { scope, is_indexed, ..ClientsParams::default() };
     let (reports, silent_nodes) = query_reports(node, params, Some(deadline)).await;
-    let (node, responding_nodes) = (node.clone(), reports.len());
+    let node = node.clone();
+    let responding_nodes = reports.len();
     let observed_since_ms = reports.iter().map(|it| it.started_ms).max().unwrap_or_default();
     let is_cut = reports.iter().any(|it| it.is_cut);
     let join_all = move || {
@@ -233,7 +234,8 @@ pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientPro
 }
 
 fn reported_channels(node: &Node, reports: Vec<NodeClients>) -> Vec<ReportedChannel> {
-    let (mut channels, mut healthy) = (Vec::new(), HashMap::new());
+    let mut channels = Vec::new();
+    let mut healthy = HashMap::new();
     let mut instances_at = |service: ServiceKey, address: &str| -> Vec<RegisteredInstance> {
         let all = healthy.entry(service).or_insert_with_key(|it| healthy_instances(node, it));
         all.get(address).cloned().unwrap_or_default()
@@ -243,7 +245,8 @@ fn reported_channels(node: &Node, reports: Vec<NodeClients>) -> Vec<ReportedChan
         let resolve = |used: ItemUse| Some((Arc::clone(items.get(used.item)?), used));
         let lists =
             report.item_lists.into_iter().map(|it| it.into_iter().filter_map(resolve).collect());
-        let (lists, name): (Vec<Arc<[_]>>, Arc<str>) = (lists.collect(), report.node.into());
+        let lists: Vec<Arc<[_]>> = lists.collect();
+        let name: Arc<str> = report.node.into();
         let mut numbers = HashMap::<String, u64>::new();
         for channel in report.channels {
             let uses = lists.get(channel.item_list).cloned().unwrap_or_default();

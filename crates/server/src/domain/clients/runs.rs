@@ -51,7 +51,8 @@ impl ConfigClient {
 /// Returns the highest number of periods of which each begins after the previous one has ended. The
 /// pods that one deployment stops are one round, and each restart of a pod is another.
 pub(crate) fn rounds(periods: impl IntoIterator<Item = Range<u64>>) -> usize {
-    let (mut periods, mut ended) = (Vec::from_iter(periods), 0);
+    let mut periods = Vec::from_iter(periods);
+    let mut ended = 0;
     periods.sort_unstable_by_key(|period| period.end);
     periods.retain(|period| (period.start >= ended).then(|| ended = period.end).is_some());
     periods.len()
@@ -81,7 +82,8 @@ impl<'a> RoutineRuns<'a> {
     /// Returns those of some similar runs that follow another much sooner than these runs ever do.
     fn off_schedule<'b>(&self, mut clients: Vec<&'b ConfigClient>) -> Vec<&'b ConfigClient> {
         let gap = |earlier: &ConfigClient, later: &ConfigClient| {
-            let (earlier, start) = (earlier.run()?, later.connected_ms?);
+            let earlier = earlier.run()?;
+            let start = later.connected_ms?;
             start
                 .checked_sub(earlier.start)
                 .filter(|_| earlier.start < start && earlier.end <= start)
@@ -122,9 +124,10 @@ impl<'a> ContentStarts<'a> {
         let programs = |has: fn(&ConfigClient) -> bool| -> BTreeSet<_> {
             clients.clone().filter(|it| has(it)).map(ConfigClient::program).collect()
         };
-        let (registering, listening) =
-            (programs(|it| it.has_registered), programs(|it| it.has_listened));
-        let (routine, mut starts) = (RoutineRuns::without(md5, clients.clone()), Self::default());
+        let registering = programs(|it| it.has_registered);
+        let listening = programs(|it| it.has_listened);
+        let routine = RoutineRuns::without(md5, clients.clone());
+        let mut starts = Self::default();
         let mut explained = Vec::new();
         for client in clients.filter(|it| it.has_started_on(md5)) {
             let registers = registering.contains(&client.program());

@@ -108,7 +108,8 @@ impl Usage {
 
     /// Returns the period for which this node knows the last use of every config and service.
     pub(crate) fn observation(&self, node: &Node) -> Observation {
-        let (now_ms, mut observation) = (clock::unix_ms(), self.observation.lock());
+        let now_ms = clock::unix_ms();
+        let mut observation = self.observation.lock();
         let removed = node.store().with_state(|state| state.header().cluster.retired.len());
         // The records of a removed member are lost.
         if self.removed_members.fetch_max(removed, Ordering::Relaxed) < removed {

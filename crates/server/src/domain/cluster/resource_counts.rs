@@ -63,7 +63,8 @@ pub(crate) fn count(
     };
     let usage = node.store().with_state(|state| state.data_usage().clone());
     let row = |(id, name): (String, String)| {
-        let (configs, services) = (count_in(&configs, &id), count_in(&services_in, &id));
+        let configs = count_in(&configs, &id);
+        let services = count_in(&services_in, &id);
         let all =
             ResourcePath { namespace: &id, group: "*", kind: ResourceKind::Config, name: "*" };
         let bytes = caller.can(&all, Action::Read).then(|| usage.of(&Tenant::namespace(&id)));

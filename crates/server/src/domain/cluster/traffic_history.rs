@@ -65,7 +65,8 @@ struct TrafficTotals {
 
 impl TrafficTotals {
     fn read(node: &Node, metrics: &Metrics) -> Self {
-        let (is_ready, state) = (node.is_ready(), node.store().snapshot());
+        let is_ready = node.is_ready();
+        let state = node.store().snapshot();
         let history_id = state.all_history().next_back().map(|entry| entry.id);
         let history_count = state.history_count() as u64;
         Self { http_requests: metrics.completed_requests(), history_id, history_count, is_ready }

@@ -309,7 +309,8 @@ fn inverses(
     mode: UndoMode,
     write_source: &WriteSource,
 ) -> Result<(Vec<ChangeItem>, u32), OperationError> {
-    let (mut items, mut parts) = (Vec::with_capacity(found.len()), 0);
+    let mut items = Vec::with_capacity(found.len());
+    let mut parts = 0;
     for (entry, current) in found {
         let record = history::read(entry)?;
         parts = parts.max(record.parts);
@@ -329,7 +330,8 @@ fn inverse(
     write_source: &WriteSource,
 ) -> ChangeItem {
     let cause = Cause::Rollback { history_id: record.id };
-    let (key, write_source) = (record.key.clone(), write_source.clone());
+    let key = record.key.clone();
+    let write_source = write_source.clone();
     // Require the current MD5, so that a concurrent write fails the whole rollback.
     let expected = current.map(|current| ExpectedMd5::Digest(current.md5()));
     if mode.removes(record.operation) {

@@ -97,7 +97,8 @@ impl BulkOutcome {
 
 /// Returns the number of leading items that fit in one batch. A batch never has a key twice.
 fn next_batch_len(items: &VecDeque<ChangeItem>) -> usize {
-    let (mut keys, mut bytes) = (BTreeSet::new(), 0);
+    let mut keys = BTreeSet::new();
+    let mut bytes = 0;
     for item in items.iter().take(MAX_PARTS) {
         if let ChangeItem::Publish(publish) = item {
             bytes += publish.content.len();

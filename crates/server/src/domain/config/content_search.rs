@@ -165,7 +165,8 @@ mod tests {
                 presence: Presence::Any,
                 cause: Cause::Publish,
             });
-            let (id, time) = (ProposalId::default(), Timestamp::at(1));
+            let id = ProposalId::default();
+            let time = Timestamp::at(1);
             state.apply(Revision(revision), &Proposal { id, time, command });
         }
         let needle = Needle::new("KEY").unwrap();

@@ -71,7 +71,9 @@ pub(crate) async fn predict(
     request: PublishRequest,
     deadline: Instant,
 ) -> DryRunReport {
-    let (key, md5, rule) = (GroupKey::clone(&request.key), request.md5, request.rule.clone());
+    let key = GroupKey::clone(&request.key);
+    let md5 = request.md5;
+    let rule = request.rule.clone();
     let versions = node.store().published_versions(&key);
     let current_md5 = match &rule {
         None => versions.formal,
@@ -83,7 +85,8 @@ pub(crate) async fn predict(
     let needs_type = [(&*request.key, request.needs_stored_type())];
     let barrier = config::await_types(node, &needs_type, deadline).await;
     let request = config::with_resolved_type(node, request);
-    let (kind, content) = (request.published_type(node), request.content.clone());
+    let kind = request.published_type(node);
+    let content = request.content.clone();
     let checked = match barrier {
         Ok(()) => config::check(node, &request).await,
         unknown => unknown,
@@ -153,7 +156,9 @@ async fn unmatched_rules(
         }
         _ => return None,
     };
-    let (state, caller, bytes) = (QuerySnapshot::take(node), caller.clone(), content.len());
+    let state = QuerySnapshot::take(node);
+    let caller = caller.clone();
+    let bytes = content.len();
     let namespace = NamespaceId::parse(key.namespace()).ok()?;
     let find = move || rule_patterns::unmatched(&state, &caller, &namespace, patterns(&content));
     WORK_QUEUE.run(WorkClass::Draft, bytes, LARGE_MEMORY, find).await.ok()

@@ -70,7 +70,8 @@ pub(crate) async fn add(
     // Catch up with the leader, because the policy may have just been published through another
     // node.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
-    let (key, namespace) = (GroupKey::clone(policy_key), policy_key.namespace());
+    let key = GroupKey::clone(policy_key);
+    let namespace = policy_key.namespace();
     loop {
         let (current, _) = node.store().config(&key);
         let content = with_freeze(namespace, current.as_ref(), freeze, node.date().0)?;

@@ -126,7 +126,8 @@ pub(crate) fn scan_page(
             && revision.is_none_or(|revision| entry.revision.0 == revision)
             && caller.can_list_masked(&entry.key)
     };
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut bytes = 0;
     let all = cancellation.until_canceled(state.history_before(before.unwrap_or(u64::MAX)));
     // The scan runs newest first, so it can end at the first entry that is older than the requested
     // revision.

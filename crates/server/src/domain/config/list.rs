@@ -188,7 +188,8 @@ fn by_name<'a>(
     if after.is_some() {
         return (all.skip(query.skip).take(query.limit + 1).collect(), None);
     }
-    let (mut configs, mut total) = (Vec::new(), 0);
+    let mut configs = Vec::new();
+    let mut total = 0;
     for row in all {
         if total >= query.skip && configs.len() <= query.limit {
             configs.push(row);
@@ -273,7 +274,8 @@ mod tests {
 
     #[test]
     fn pages_cover_all_rows_once_in_every_order() {
-        let (state, guard) = (state(), CancelGuard::default());
+        let state = state();
+        let guard = CancelGuard::default();
         let cancellation = guard.cancellation();
         for (sort, is_descending, name, within, expected) in [
             (Sort::Name, false, "", None, "a/G/x a/G/y a/H/z b/G/x c/G/Ax"),
@@ -301,7 +303,8 @@ mod tests {
                 tags: Vec::new(),
                 types: Vec::new(),
             };
-            let (name, after) = (name.to_owned(), None);
+            let name = name.to_owned();
+            let after = None;
             let mut query = CatalogFilter {
                 filter,
                 name,

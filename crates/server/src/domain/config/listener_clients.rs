@@ -70,7 +70,8 @@ pub(crate) fn list_local(node: &Node, key: &GroupKey, max: usize) -> ListenerLis
     let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
     let versions = node.store().published_versions(key);
     let at = node.status().local_member.http;
-    let (mut list, mut current) = (ListenerList::default(), Vec::new());
+    let mut list = ListenerList::default();
+    let mut current = Vec::new();
     node.watch_index().listeners_of(key, &mut |waiter, client_md5| {
         let expected = waiters.with_labels(waiter, |labels| versions.md5_for(labels));
         let Some(expected) = expected else { return };
@@ -146,7 +147,8 @@ pub(crate) fn local_at_address(
     namespace: Option<&str>,
 ) -> NodeListeners {
     let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
-    let (mut found, mut is_cut) = (Vec::new(), false);
+    let mut found = Vec::new();
+    let mut is_cut = false;
     node.watch_index().all_listeners(&mut |key, waiter, md5| {
         if namespace.is_some_and(|namespace| namespace != key.namespace()) {
             return;

@@ -248,7 +248,8 @@ pub(crate) async fn affected(
     deadline: Instant,
 ) -> (ListenerCounts, usize) {
     let rule = rule.map(|rule| (rule.kind().to_owned(), rule.expression().to_owned()));
-    let (key, md5) = (key.as_str().to_owned(), md5.to_string());
+    let key = key.as_str().to_owned();
+    let md5 = md5.to_string();
     let params = AffectedListenersParams { key, md5, rule };
     let found = AFFECTED_LISTENERS.query_all_until(node, params, deadline).await;
     (audience.sum(found.responses), found.silent_nodes)
@@ -398,7 +399,9 @@ impl AwaitedListeners {
             return report;
         }
         let required = self.percent.applied_to(report.total);
-        let ((mut delay, max_delay), mut delivery, mut unreachable) = (POLL_DELAYS, 0, 0);
+        let (mut delay, max_delay) = POLL_DELAYS;
+        let mut delivery = 0;
+        let mut unreachable = 0;
         loop {
             let had_time = deadline.saturating_duration_since(Instant::now()) >= MIN_RESPONSE_TIME;
             let (now, missing) = count(node, &self.keys, Some(revision), deadline).await;

@@ -44,7 +44,8 @@ impl KeyPromotion {
         QuerySnapshot { state }: &QuerySnapshot,
         reveal: Option<&RevealAuditor<'_>>,
     ) -> Option<PromotionPlan> {
-        let (source, target) = (state.config(&self.source)?, state.config(&self.target));
+        let source = state.config(&self.source)?;
+        let target = state.config(&self.target);
         let maskings = [&self.source, &self.target].map(|key| {
             NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
         });
@@ -73,7 +74,8 @@ impl KeyPromotion {
     ) -> Result<PromotionPlan, PromotionObstacle> {
         let sides = [Some((&*self.source, source)), target.map(|it| (&*self.target, it))];
         let format = common_format(sides.into_iter().flatten())?;
-        let (source, target) = (source.content(), target.map(ConfigEntry::content));
+        let source = source.content();
+        let target = target.map(ConfigEntry::content);
         let decode =
             |bytes| str::from_utf8(bytes).map_err(|_| MalformedMapping::new(format, bytes));
         let source = decode(&source).map_err(PromotionObstacle::MalformedSource)?;

@@ -114,7 +114,8 @@ async fn write_transaction(
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     let last_config_part = u64::try_from(parts(command).count()).unwrap_or(u64::MAX);
-    let (mut attempts, emergency) = (0, exceptions.emergency);
+    let mut attempts = 0;
+    let emergency = exceptions.emergency;
     while attempts < MAX_ATTEMPTS {
         let PolicyDecision { policies, unfrozen } =
             decide_current(node, || parts(command), exceptions, deadline).await?;

@@ -240,7 +240,8 @@ pub(in crate::domain) async fn check(
         return Ok(());
     }
     let queued = |content: Bytes| {
-        let (key, bytes) = (key.clone(), content.len());
+        let key = key.clone();
+        let bytes = content.len();
         let job = move || validate(document, key.data_id(), &content);
         // Boxed, so that the wait does not enlarge the future of every other write.
         Box::pin(WORK_QUEUE.run(WorkClass::Write, bytes, bytes * MAX_GROWTH, job))

@@ -138,7 +138,8 @@ impl From<Option<Bytes>> for ResultingConfig {
 
 /// Returns the keys at which the index of a document can be. IDs and versions both contain hyphens.
 fn index_candidates(document: RegistryDocument, key: &GroupKey) -> Vec<GroupKey> {
-    let (index, data_id) = (document.index(), key.data_id());
+    let index = document.index();
+    let data_id = key.data_id();
     if document == index {
         return vec![key.clone()];
     }
@@ -155,7 +156,8 @@ pub fn find<'a>(
     written: impl Iterator<Item = &'a GroupKey>,
     read: &dyn Fn(&GroupKey) -> ResultingConfig,
 ) -> Vec<Omission> {
-    let (mut indexes, mut unlisted) = (BTreeMap::new(), BTreeSet::<&GroupKey>::new());
+    let mut indexes = BTreeMap::new();
+    let mut unlisted = BTreeSet::<&GroupKey>::new();
     for key in written {
         let Some(document) = RegistryDocument::named(key.group(), key.data_id()) else { continue };
         let mut needs_index = document != document.index()

@@ -37,7 +37,8 @@ pub(crate) fn plan_on(
     target: RestoreTarget,
     cancellation: &Cancellation,
 ) -> Result<RestorePlan, InvalidTarget> {
-    let (state, now) = (node.store().snapshot(), node.date());
+    let state = node.store().snapshot();
+    let now = node.date();
     let mut plan = plan::plan(&state, caller, scope, target, now, cancellation)?;
     let past = PastState::new(&state, target, now)?;
     let leftovers = leftovers::find(node, &past, caller, scope, &plan, cancellation);
@@ -125,7 +126,8 @@ fn build_batch_in(
     let target =
         RestoreTarget::Revision(if uses_history { revision } else { state.header().revision });
     let past = PastState::new(state, target, state.header().time)?;
-    let (mut changes, mut bytes) = (Vec::with_capacity(items.len()), 0);
+    let mut changes = Vec::with_capacity(items.len());
+    let mut bytes = 0;
     for (part, RestoreItem { expected, origin }) in (1..).zip(items) {
         check_unchanged(state, part, &expected)?;
         let key = expected.key;

@@ -242,7 +242,8 @@ impl ValidationRules {
                     Err(SchemaError::Limit(limit)) => Err(limit),
                     Err(cause) => return Err(RulesError::Schema { data_id: name, cause }),
                 };
-                let (data_id, group) = (TextMatcher::like(&name), TextMatcher::like(&group));
+                let data_id = TextMatcher::like(&name);
+                let group = TextMatcher::like(&group);
                 Ok(CompiledSchema { name, data_id, group, validator })
             })
             .collect::<Result<_, RulesError>>()?;
@@ -401,7 +402,8 @@ pub(crate) async fn check(
 ) -> Result<(), OperationError> {
     let Some(rules_key) = rules_key_for(key) else { return Ok(()) };
     let invalid = |text| OperationError::Invalid { part: 0, text };
-    let (bytes, content) = (content.len(), content.clone());
+    let bytes = content.len();
+    let content = content.clone();
     if is_policy_key(key) {
         let parse = move || policy::parser::parse_new(&content).map(drop);
         let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, REQUEST_MEMORY, parse).await?;
@@ -417,7 +419,8 @@ pub(crate) async fn check(
             read.as_ref().is_err_and(RulesError::is_over_limit)
         });
         // An older node skips all validation if the rules have a field that it does not know.
-        let (required, has) = (DELIVERY_LEVEL, node.feature_level());
+        let required = DELIVERY_LEVEL;
+        let has = node.feature_level();
         return match read.await? {
             Ok(Some(_)) if has < required => Err(OperationError::FeatureLevel { required, has }),
             Ok(_) => Ok(()),

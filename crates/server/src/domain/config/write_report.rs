@@ -15,7 +15,9 @@ use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 /// Removes the configs that must not be copied. Returns them, and the gray releases and rollouts of
 /// the others, as not `verb`.
 pub(crate) fn select_copies(node: &Node, found: &mut Vec<SearchHit>, verb: &str) -> Vec<Omission> {
-    let (state, effect, mut all) = (node.store().snapshot(), format!("is not {verb}"), Vec::new());
+    let state = node.store().snapshot();
+    let effect = format!("is not {verb}");
+    let mut all = Vec::new();
     found.retain(|(key, _)| {
         let exclusion = ConfigKind::by_name(key.parts()).exclusion(BulkOperation::Copy);
         all.extend(exclusion.map(|reason| Omission::skipped(key.parts(), verb, reason)));
@@ -58,7 +60,8 @@ pub(crate) async fn after_write(
     keys.retain(|key| ConfigKind::by_name(key.parts()).is_registry());
     let Some(first) = keys.first().cloned() else { return Vec::new() };
     let state = node.store().snapshot();
-    let (node, caller) = (node.clone(), caller.clone());
+    let node = node.clone();
+    let caller = caller.clone();
     let find = move || {
         let read = |key: &GroupKey| {
             let content = state.config(key).map(ConfigEntry::content);

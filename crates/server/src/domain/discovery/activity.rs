@@ -147,7 +147,8 @@ pub(crate) fn local_activity(
         // A subscriber with a UDP port also polls.
         let subscribers = naming.subscriptions.subscribers_of(&service);
         let grpc_subscribers = subscribers.iter().filter(|it| it.port == 0).count();
-        let (last_change, pollers) = (timeline.last_change(&service), BTreeSet::new());
+        let last_change = timeline.last_change(&service);
+        let pollers = BTreeSet::new();
         let last_receipt = timeline.last_receipt(&service);
         all.insert(
             service,

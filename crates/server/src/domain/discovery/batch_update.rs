@@ -77,11 +77,13 @@ pub(crate) async fn change(
         before.check_growth(&after.metadata, max_metadata).map(|()| after)
     };
     let changed = update_kv(node, subject, deadline, |state| {
-        let (mut writes, mut effects) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut effects = Vec::new();
         for it in &instances {
-            let (kv_key, address) = (draining::override_key(key, it), it.instance_address());
-            let (initial, own) =
-                (InstanceOverride::neutral_for(it), self_enabled.contains(&address));
+            let kv_key = draining::override_key(key, it);
+            let address = it.instance_address();
+            let initial = InstanceOverride::neutral_for(it);
+            let own = self_enabled.contains(&address);
             let (edit, effect) =
                 draining::edit_override(state, kv_key, &initial, own, change.enabled, apply)?;
             writes.extend(edit);

@@ -58,7 +58,8 @@ pub(super) fn edit_override(
     let is_held = state.kv_entry(&hold).is_some();
     let mut writes = Vec::new();
     if let Some(enabled) = enabled {
-        (after.enabled, after.yields) = (enabled, is_self_enabled);
+        after.enabled = enabled;
+        after.yields = is_self_enabled;
         // Delete the hold even if this node has not applied it yet.
         writes.push(delete(hold, Precondition::Any));
     }
@@ -86,8 +87,8 @@ pub(crate) async fn before_registration(
     }
     let mut writes = Vec::new();
     {
-        let (state, previous) =
-            (node.store().snapshot(), LazyCell::new(|| self_enabled(node, key)));
+        let state = node.store().snapshot();
+        let previous = LazyCell::new(|| self_enabled(node, key));
         for instance in instances {
             let kv_key = override_key(key, instance);
             let hold = hold_key(&kv_key);
@@ -146,7 +147,8 @@ pub(crate) fn overrides(
     key: &Allowed<Read, ServiceKey>,
     instance: &Instance,
 ) -> Vec<String> {
-    let (state, kv_key) = (node.store().snapshot(), override_key(key, instance));
+    let state = node.store().snapshot();
+    let kv_key = override_key(key, instance);
     let mut names =
         Vec::from_iter(state.kv_entry(&hold_key(&kv_key)).map(|_| "deleted".to_owned()));
     if let Some(Versioned { value, .. }) = instance_override(&state, &kv_key) {

@@ -68,8 +68,8 @@ fn failing_among<'a>(
     period: StartPeriod,
     clients: &[&'a ConfigClient],
 ) -> Vec<Vec<&'a ConfigClient>> {
-    let (mut starts, mut programs) =
-        (ContentStarts::new(md5, clients.iter().copied()), BTreeMap::new());
+    let mut starts = ContentStarts::new(md5, clients.iter().copied());
+    let mut programs = BTreeMap::new();
     starts.failed.sort_by_key(|it| it.connected_ms);
     for client in starts.failed.iter().filter(|it| it.run().is_some()) {
         programs.entry(client.program()).or_insert_with(Vec::new).push(*client);
@@ -85,8 +85,10 @@ fn is_failing(
     period: StartPeriod,
     clients: &[&ConfigClient],
 ) -> Option<bool> {
-    let (first, runs) = (failed.first()?, failed.iter().filter_map(|it| it.run()));
-    let (run, oldest_ms) = (first.run()?, period.now_ms.saturating_sub(RECORDS_MS));
+    let first = failed.first()?;
+    let runs = failed.iter().filter_map(|it| it.run());
+    let run = first.run()?;
+    let oldest_ms = period.now_ms.saturating_sub(RECORDS_MS);
     let interval = runs.clone().find(|it| it.start >= run.end)?.start.saturating_sub(run.start);
     let program = || clients.iter().filter(|it| it.program() == first.program());
     let alike = program().filter(|it| {
@@ -156,9 +158,12 @@ pub(crate) async fn find(
     let all = timeout_at(deadline, clients_of(&naming.node, &keys)).await.ok()?;
     let is_partial = is_partial || all.iter().any(|it| it.silent_nodes > 0 || it.is_cut);
     let judge = move || {
-        let (mut found, mut explained, now_ms) = (Vec::new(), BTreeSet::new(), clock::unix_ms());
+        let mut found = Vec::new();
+        let mut explained = BTreeSet::new();
+        let now_ms = clock::unix_ms();
         for (key, survey) in keys.iter().zip(&all) {
-            let (clients, observed_since_ms) = (&survey.clients, survey.observed_since_ms);
+            let clients = &survey.clients;
+            let observed_since_ms = survey.observed_since_ms;
             let Some(config) = state.config(key) else { continue };
             let previous = state.config_history(key).filter(|it| it.gray_name().is_none()).nth(1);
             let previous_changed_ms = previous
@@ -175,7 +180,8 @@ pub(crate) async fn find(
                     failed.last().filter(|it| explained.insert((&it.identity, it.connection)));
                 let Some(program) = last.map(|it| it.program()) else { continue };
                 let own = clients.iter().filter(|it| it.has_registered && it.program() == program);
-                let (revision, newest) = (config.modify_revision().0, failed.iter().rev());
+                let revision = config.modify_revision().0;
+                let newest = failed.iter().rev();
                 found.push(FailingProgram {
                     key: key.clone(),
                     change: SuspectChange::new(&state, key, Some(revision), failed.len()),

@@ -64,16 +64,18 @@ pub(crate) async fn run(naming: Arc<Naming>, clients: usize) {
             naming.health_checks.lock().pause();
             continue;
         }
-        let (shared, free) = (Arc::clone(&naming), concurrency - checks.len());
+        let shared = Arc::clone(&naming);
+        let free = concurrency - checks.len();
         // Use a blocking thread, because `take_due` scans all persistent instances whenever it has
         // to rebuild the schedule.
         let found = blocking::run(move || {
-            let (state, assignment) =
-                (shared.node.store().snapshot(), shared.node.work_assignment());
+            let state = shared.node.store().snapshot();
+            let assignment = shared.node.work_assignment();
             shared.health_checks.lock().take_due(&state, assignment, Instant::now(), free)
         });
         for (name, service, instance) in found.await {
-            let (naming, switches) = (Arc::clone(&naming), Arc::clone(&switches));
+            let naming = Arc::clone(&naming);
+            let switches = Arc::clone(&switches);
             checks
                 .spawn(async move { check(&naming, &switches, &name, &service, &instance).await });
         }
@@ -87,7 +89,8 @@ async fn check(
     service: &ServiceKey,
     instance: &Instance,
 ) {
-    let (state, schedule) = (naming.node.store().snapshot(), &naming.health_checks);
+    let state = naming.node.store().snapshot();
+    let schedule = &naming.health_checks;
     let settings = naming_records::settings(&state, service).map(|settings| settings.value);
     let cluster = settings.and_then(|mut settings| settings.clusters.remove(instance.cluster()));
     let cluster = cluster.unwrap_or_default();
@@ -104,7 +107,8 @@ async fn check(
     let is_auth_enforced = mode == Some(AuthMode::Enforce);
     let members = || naming.node.members().into_iter().map(|(_, member)| member).collect();
     let step_timeout = cluster.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
-    let (filter, host) = (&naming.settings.health_check_filter, INSTANCES.look_up(&instance.ip));
+    let filter = &naming.settings.health_check_filter;
+    let host = INSTANCES.look_up(&instance.ip);
     let target =
         match filter.allowed_addresses(host, port, step_timeout, is_auth_enforced, members).await {
             Ok(addresses) if addresses.is_empty() => Err(CheckFailure::NotAllowed),
@@ -177,7 +181,8 @@ async fn run_checker(
             (http(target, path, headers, is_expected).await, switches.http_health_params)
         }
         Checker::Mysql { user, pwd, cmd } => {
-            let (password, statement) = (pwd.as_deref().unwrap_or_default(), cmd.as_deref());
+            let password = pwd.as_deref().unwrap_or_default();
+            let statement = cmd.as_deref();
             let user = user.as_deref().filter(|_| cluster.is_strict);
             let login = user.map(|user| MysqlLogin { user, password, statement });
             (mysql(target, login).await, switches.mysql_health_params)
@@ -348,7 +353,8 @@ mod tests {
     async fn released_checkers_keep_instances_healthy() {
         use tokio::io::AsyncWriteExt;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, switches) = (listener.local_addr().unwrap().port(), Switches::default());
+        let port = listener.local_addr().unwrap().port();
+        let switches = Switches::default();
         let http = r#"{"type":"HTTP","path":"/","headers":"bad","expectedResponseCode":204}"#;
         for (checker, response, passes_strictly) in [
             (http, "HTTP/1.1 200 OK\r\n\r\n", false),

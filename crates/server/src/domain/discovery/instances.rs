@@ -452,7 +452,9 @@ pub(crate) async fn update(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     if !snapshot(node, key).exists {
-        let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+        let namespace = key.namespace();
+        let group = key.group();
+        let name = key.name();
         let text = format!(
             "service not found, namespace: {namespace}, service: Service{{namespace='{namespace}', \
              group='{group}', name='{name}', ephemeral={is_ephemeral}, revision=0}}"

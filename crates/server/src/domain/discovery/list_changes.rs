@@ -161,8 +161,10 @@ mod tests {
             |it| it.id = InstanceId::Given("x".into()),
         ];
         for (number, edit) in edits.into_iter().enumerate() {
-            let (changes, before) = (ListChanges::default(), service(|_| ()));
-            let (mut guard, bodies) = (changes.lock(&before.key), InstanceListCache::default());
+            let changes = ListChanges::default();
+            let before = service(|_| ());
+            let mut guard = changes.lock(&before.key);
+            let bodies = InstanceListCache::default();
             assert!(guard.record_notification(&before, &bodies));
             guard.record_read(&before);
             assert!(
@@ -177,8 +179,10 @@ mod tests {
 
     #[test]
     fn notification_is_needed_after_client_read_transient_list() {
-        let (changes, list) = (ListChanges::default(), service(|_| ()));
-        let (mut guard, bodies) = (changes.lock(&list.key), InstanceListCache::default());
+        let changes = ListChanges::default();
+        let list = service(|_| ());
+        let mut guard = changes.lock(&list.key);
+        let bodies = InstanceListCache::default();
         assert!(guard.record_notification(&list, &bodies));
         guard.record_read(&service(|it| it.healthy = false));
         guard.record_read(&list);
@@ -188,8 +192,10 @@ mod tests {
 
     #[test]
     fn notification_evicts_older_list_with_same_change_counter() {
-        let (changes, list) = (ListChanges::default(), service(|_| ()));
-        let (mut guard, bodies) = (changes.lock(&list.key), InstanceListCache::default());
+        let changes = ListChanges::default();
+        let list = service(|_| ());
+        let mut guard = changes.lock(&list.key);
+        let bodies = InstanceListCache::default();
         assert!(guard.record_notification(&list, &bodies));
         let cached = CachedBody {
             form: ListFormat::Grpc,

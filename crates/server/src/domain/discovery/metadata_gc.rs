@@ -77,7 +77,8 @@ fn is_expired_hold(naming: &Naming, key: &KvKey) -> bool {
 
 /// Returns the services that are assigned to this node and have overrides.
 fn assigned_services(naming: &Naming) -> Vec<ServiceKey> {
-    let (assignment, state) = (naming.node.work_assignment(), naming.node.store().snapshot());
+    let assignment = naming.node.work_assignment();
+    let state = naming.node.store().snapshot();
     let overrides = state.kv_entries_with_prefix(Table::Overlay, "");
     let mut services: Vec<_> = overrides.filter_map(|(key, _)| key.service()).collect();
     services.dedup();
@@ -91,10 +92,12 @@ mod tests {
 
     #[test]
     fn override_survives_return_within_grace_period() {
-        let (mut orphaned, start) = (OrphanedSince::default(), Instant::now());
+        let mut orphaned = OrphanedSince::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let kv_key = |name| (KvKey::new(Table::Overlay, name), Revision(1));
-        let (one, other) = (kv_key("one"), kv_key("other"));
+        let one = kv_key("one");
+        let other = kv_key("other");
         assert_eq!(orphaned.update(vec![one.clone(), other.clone()], at(0)), []);
         // The second instance returns and disappears again.
         assert_eq!(orphaned.update(vec![one.clone()], at(30)), []);

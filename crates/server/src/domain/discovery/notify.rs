@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn changes_are_merged_until_window_ends() {
-        let (mut windows, start) = (MergeWindows::default(), Instant::now());
+        let mut windows = MergeWindows::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let service = ServiceKey::new("public", "G", "s").unwrap();
         assert!(windows.admits(&service, at(0)));

@@ -87,7 +87,8 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         failing,
         announced,
     };
-    let (mut was_leader, mut expired_at) = (None, Instant::now());
+    let mut was_leader = None;
+    let mut expired_at = Instant::now();
     loop {
         sleep(CHECK_INTERVAL).await;
         if !node.is_initial_sync_done() || !node.is_current() || node.staleness().is_some() {
@@ -123,7 +124,8 @@ pub(crate) async fn run(naming: Arc<Naming>) {
 }
 
 fn delete_record(service: &ServiceKey, revision: Revision) -> KvOp {
-    let (key, precondition) = (outage_record::key(service), Precondition::Written(revision));
+    let key = outage_record::key(service);
+    let precondition = Precondition::Written(revision);
     KvOp { key, precondition, mutation: Mutation::Delete }
 }
 
@@ -157,7 +159,8 @@ impl OutageMonitor {
         if self.rechecked_at.elapsed() < RECHECK_INTERVAL {
             return Vec::new();
         }
-        let (node, tracked) = (&self.naming.node, outages::tracked_services(&self.naming));
+        let node = &self.naming.node;
+        let tracked = outages::tracked_services(&self.naming);
         if !node.is_leader() || tracked.is_empty() && self.undecided.is_empty() {
             self.failing.clear();
         } else if let Some(failing) = failed_starts::find(&self.naming, |_| true).await {
@@ -201,11 +204,12 @@ impl OutageMonitor {
 
     /// Returns the services to examine, each with the time at which it was seen to lose an instance.
     fn take_suspects(&mut self) -> BTreeMap<ServiceKey, Option<u64>> {
-        let (node, mut suspects) = (&self.naming.node, BTreeMap::new());
+        let node = &self.naming.node;
+        let mut suspects = BTreeMap::new();
         if self.rechecked_at.elapsed() >= RECHECK_INTERVAL {
             self.rechecked_at = Instant::now();
-            let (state, mut all) =
-                (node.store().snapshot(), Vec::from_iter(std::mem::take(&mut self.undecided)));
+            let state = node.store().snapshot();
+            let mut all = Vec::from_iter(std::mem::take(&mut self.undecided));
             all.retain(|(it, _)| {
                 !has_serving_instance(node, it) && outage_record::get(&state, it).is_none()
             });
@@ -221,13 +225,15 @@ impl OutageMonitor {
 
     /// Adds a pending outage for each suspect that is down, and removes that of a stopped one.
     async fn detect(&mut self) {
-        let (suspects, node) = (self.take_suspects(), &self.naming.node);
+        let suspects = self.take_suspects();
+        let node = &self.naming.node;
         if suspects.is_empty() {
             return;
         }
         let (mut activities, silent_nodes) =
             activity::gather(node, suspects.keys().cloned().collect()).await;
-        let (tracked, now_ms) = (outages::tracked_services(&self.naming), clock::unix_ms());
+        let tracked = outages::tracked_services(&self.naming);
+        let now_ms = clock::unix_ms();
         let mut counts = OutageCounts::new(&tracked);
         for (service, lost_ms) in suspects {
             let Some(activity) = activities.get_mut(&service) else {
@@ -287,9 +293,12 @@ impl OutageMonitor {
 
     /// Compares the tracked services with their records, and returns those to announce now.
     fn debounce(&mut self, explained: &[ServiceKey]) -> Vec<ServiceKey> {
-        let (node, now) = (&self.naming.node, Instant::now());
-        let (before, state) = (std::mem::take(&mut self.unannounced), node.store().snapshot());
-        let (mut due, mut down) = (Vec::new(), 0);
+        let node = &self.naming.node;
+        let now = Instant::now();
+        let before = std::mem::take(&mut self.unannounced);
+        let state = node.store().snapshot();
+        let mut due = Vec::new();
+        let mut down = 0;
         let tracked = outages::tracked_services(&self.naming);
         node.set_capacity_alarm("outages", limit_alarm(&OutageCounts::new(&tracked)));
         self.awaiting_cause.retain(|service| tracked.contains(service));
@@ -346,7 +355,8 @@ impl OutageMonitor {
         activity: &ServiceActivity,
     ) -> Result<(), OperationError> {
         let Some((write, event)) = self.announcement(service, activity) else { return Ok(()) };
-        let (is_down, subscribers) = (event.recovered_ms.is_none(), event.subscribers);
+        let is_down = event.recovered_ms.is_none();
+        let subscribers = event.subscribers;
         let failing = self.failing_program(service, activity).filter(|_| is_down);
         let change = failing.map(|it| (&it.key, it.change.summary()));
         let writes = vec![write, ring::append_service(event, change)];
@@ -368,7 +378,8 @@ impl OutageMonitor {
         let node = &self.naming.node;
         let record = outage_record::get(&node.store().snapshot(), service);
         if is_serving(node, service) {
-            let (record, since) = (record?, self.unannounced.get(&(service.clone(), true))?);
+            let record = record?;
+            let since = self.unannounced.get(&(service.clone(), true))?;
             let elapsed_ms = u64::try_from(since.elapsed().as_millis()).ok()?;
             let recovered_ms = Some(clock::unix_ms().saturating_sub(elapsed_ms));
             let event = EventService { recovered_ms, ..record.value.to_event(service) };
@@ -391,7 +402,8 @@ impl OutageMonitor {
 
     /// Ends the abandoned outages, without an event.
     async fn expire(&mut self) {
-        let (naming, node) = (&self.naming, &self.naming.node);
+        let naming = &self.naming;
+        let node = &self.naming.node;
         let tracked = Vec::from_iter(outages::tracked_services(naming));
         let before = std::mem::take(&mut self.abandoned);
         let mut writes = Vec::new();

@@ -82,7 +82,8 @@ fn is_served_by_application(node: &Node, key: &ServiceKey) -> Option<bool> {
 /// Returns whether a service has a serving instance. Unless the service has overrides, this stops
 /// at the first one.
 pub(super) fn has_serving_instance(node: &Node, key: &ServiceKey) -> bool {
-    let (state, prefix) = (node.store().snapshot(), format!("{}{SEPARATOR}", key.as_str()));
+    let state = node.store().snapshot();
+    let prefix = format!("{}{SEPARATOR}", key.as_str());
     if service_records::has_overrides(&state, key) {
         return service_records::snapshot(node, key).instances.iter().any(Instance::is_serving);
     }

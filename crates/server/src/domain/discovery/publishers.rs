@@ -109,7 +109,8 @@ pub(crate) fn count(node: &Node, cancellation: &Cancellation) -> PublicationCoun
     let all = with_persistent(node, published, None, cancellation);
     let clients: BTreeSet<&str> = all.iter().map(|it| it.client.as_str()).collect();
     let ends = |end| clients.iter().filter(|client| client.ends_with(end)).count();
-    let (addresses, persistent) = (ends("#true"), ends("#false"));
+    let addresses = ends("#true");
+    let persistent = ends("#false");
     PublicationCounts {
         instances: all.iter().map(|it| it.instances.len()).sum(),
         own_instances: own.iter().map(|(_, count)| count).sum(),

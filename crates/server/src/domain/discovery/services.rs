@@ -115,12 +115,14 @@ pub(crate) async fn set_cluster(
     deadline: Instant,
 ) -> Result<(), NamingError> {
     if !service_records::snapshot(node, key).exists {
-        let (group, service) = (key.group(), key.name());
+        let group = key.group();
+        let service = key.name();
         let text = format!("service not found groupName: {group},serviceName: {service}");
         return Err(NamingError::new(NamingCode::Server, text));
     }
     // An older node would ignore the timeout, and drop it when it rewrites the settings.
-    let (required, has) = (DELIVERY_LEVEL, node.feature_level());
+    let required = DELIVERY_LEVEL;
+    let has = node.feature_level();
     if cluster.timeout_ms.is_some() && has < required {
         return Err(OperationError::FeatureLevel { required, has }.into());
     }
@@ -174,7 +176,8 @@ pub(crate) fn get(node: &Node, key: &Allowed<Read, ServiceKey>) -> Result<Servic
     if service.exists {
         return Ok(service);
     }
-    let (namespace, service) = (key.namespace(), key.grouped_name());
+    let namespace = key.namespace();
+    let service = key.grouped_name();
     let text = format!("service not found, namespace: {namespace}, serviceName: {service}");
     Err(NamingError::new(NamingCode::NoService, text))
 }

@@ -204,8 +204,8 @@ mod tests {
                 self.1.lock().push(self.0.index.is_locked());
             }
         }
-        let (all, service) =
-            (Arc::new(subscriptions()), ServiceKey::new("public", "G", "s").unwrap());
+        let all = Arc::new(subscriptions());
+        let service = ServiceKey::new("public", "G", "s").unwrap();
         let listener = Arc::new(LockProbe(Arc::clone(&all), Mutex::default()));
         all.subscribe(&service, subscriber("x"), Arc::<LockProbe>::clone(&listener)).unwrap();
         all.notify(&service);

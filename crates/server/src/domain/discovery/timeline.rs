@@ -81,7 +81,8 @@ impl ServiceTimeline {
 
     /// Waits until the earlier changes are recorded and saved, or until the timeout.
     pub(crate) async fn flush(&self) {
-        let (now, mut recorded) = (Some(Instant::now()), self.recorded_until.subscribe());
+        let now = Some(Instant::now());
+        let mut recorded = self.recorded_until.subscribe();
         self.flush_requested.notify_one();
         drop(timeout(FLUSH_TIMEOUT, recorded.wait_for(|until| *until >= now)).await);
     }
@@ -142,7 +143,8 @@ impl ServiceTimeline {
         // After a restart of this task, the history already has the saved events.
         self.loaded.call_once_force(|_| self.history.lock().prepend(saved));
         let mut log = RemovalLog { since: Instant::now(), removals: 0 };
-        let (mut previous, mut resumed) = (Instant::now(), None::<Instant>);
+        let mut previous = Instant::now();
+        let mut resumed = None::<Instant>;
         loop {
             let started = Instant::now();
             let journal = registry.take_journal();
@@ -168,8 +170,11 @@ impl ServiceTimeline {
         was_paused: bool,
         log: &mut RemovalLog,
     ) -> u32 {
-        let (now_ms, mut count, mut dropped) = (clock::unix_ms(), 0, journal.dropped);
-        let (mut events, mut incidents) = (Vec::new(), Vec::new());
+        let now_ms = clock::unix_ms();
+        let mut count = 0;
+        let mut dropped = journal.dropped;
+        let mut events = Vec::new();
+        let mut incidents = Vec::new();
         for (service, changes) in journal.services {
             for mut entry in changes.entries {
                 count += 1;
@@ -243,7 +248,8 @@ impl RemovalLog {
         }
         self.removals += 1;
         if self.removals <= MAX_LOGGED_REMOVALS {
-            let (ip, port) = (event.ip.as_deref(), event.port);
+            let ip = event.ip.as_deref();
+            let port = event.port;
             let cause = event.cause.map(|it| it.to_string());
             let unconfirmed = event.is_unconfirmed.then_some(true);
             tracing::info!(

@@ -271,7 +271,10 @@ mod tests {
             ("::1", "::1", None),
         ] {
             let peer = peer.parse().unwrap();
-            let (agent, app, is_legacy, is_untrusted) = ("", "", false, false);
+            let agent = "";
+            let app = "";
+            let is_legacy = false;
+            let is_untrusted = false;
             let udp_client = UdpClient {
                 peer,
                 client_ip: reported,

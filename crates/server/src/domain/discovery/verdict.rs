@@ -83,7 +83,8 @@ impl ServiceFacts<'_> {
             Turnover::Left => 0,
         });
         let unhealthy = self.instances.iter().filter(|it| it.enabled && !it.healthy).count();
-        let (lost, remaining) = (removed + unhealthy, self.instances.len() - unhealthy);
+        let lost = removed + unhealthy;
+        let remaining = self.instances.len() - unhealthy;
         let has_framework = |it: &Instance| {
             DEREGISTERING_FRAMEWORKS.iter().any(|key| it.metadata.get(key).is_some())
         };
@@ -157,8 +158,8 @@ mod tests {
                 '-' => (0, Turnover::Left),
                 _ => (0, Turnover::Failed),
             };
-            let (instances, turnover) =
-                (&instances(letters), &changes.chars().map(change).collect::<Vec<_>>());
+            let instances = &instances(letters);
+            let turnover = &changes.chars().map(change).collect::<Vec<_>>();
             let facts = ServiceFacts { instances, turnover, now_ms, ..ServiceFacts::default() };
             assert_eq!(facts.verdict().is_some(), is_degraded, "{letters} {changes}");
         }

@@ -58,7 +58,8 @@ impl FromStr for EventId {
 
     fn from_str(text: &str) -> Result<Self, InvalidEventId> {
         let position = text.strip_suffix(GAP_SUFFIX);
-        let (is_after_gap, position) = (position.is_some(), position.unwrap_or(text));
+        let is_after_gap = position.is_some();
+        let position = position.unwrap_or(text);
         let (cluster, revision) = match position.split_once(':') {
             Some((cluster, revision)) => {
                 (Some(u64::from_str_radix(cluster, 16).map_err(|_| InvalidEventId)?), revision)

@@ -91,7 +91,8 @@ pub(crate) struct InvalidationBatch {
 impl InvalidationBatch {
     /// Returns a result without changes.
     pub(crate) fn empty(cursor: InvalidationCursor) -> Self {
-        let (configs, services) = (BTreeMap::new(), BTreeSet::new());
+        let configs = BTreeMap::new();
+        let services = BTreeSet::new();
         Self { cursor, configs, services, stale: BTreeSet::new() }
     }
 
@@ -245,7 +246,8 @@ impl InvalidationLog {
 
     /// Like [`Self::record`], but reads the clock and takes the lock only once.
     pub(crate) fn record_each(&self, subjects: impl IntoIterator<Item = InvalidationSubject>) {
-        let (now, mut index) = (self.now(), self.index.lock());
+        let now = self.now();
+        let mut index = self.index.lock();
         subjects.into_iter().for_each(|subject| index.record(subject, now));
     }
 
@@ -258,7 +260,8 @@ impl InvalidationLog {
     pub(crate) fn cursor(&self) -> InvalidationCursor {
         // Read the revision first, so that any later write is reported.
         let revision = self.node.store().revision();
-        let (now, issued_by) = (self.now(), self.node.naming().local_set());
+        let now = self.now();
+        let issued_by = self.node.naming().local_set();
         let number = self.index.lock().advance(now);
         InvalidationCursor { cluster: self.cluster(), revision, number, issued_by }
     }
@@ -274,7 +277,8 @@ impl InvalidationLog {
             return batch;
         }
         let state = self.node.store().snapshot();
-        let (now, issued_by) = (self.now(), self.node.naming().local_set());
+        let now = self.now();
+        let issued_by = self.node.naming().local_set();
         let mut index = self.index.lock();
         let is_own = cursor.issued_by == issued_by;
         let after = if is_own { cursor.number } else { cursor.number.saturating_sub(SKEW) };
@@ -312,7 +316,8 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
     {
         return None;
     }
-    let (mut oldest, mut is_complete) = (None, false);
+    let mut oldest = None;
+    let mut is_complete = false;
     for record in state.all_history().rev().take(MAX_HISTORY_SCAN) {
         if record.revision <= revision {
             is_complete = true;
@@ -340,7 +345,8 @@ struct LastPoll {
 
 impl InvalidationLog {
     fn poll_state(&self, before: &mut LastPoll) {
-        let (store, state) = (self.node.store(), self.node.store().snapshot());
+        let store = self.node.store();
+        let state = self.node.store().snapshot();
         if state.header().revision != before.revision {
             before.revision = state.header().revision;
             let namespaces: Vec<_> = state.namespaces().cloned().collect();
@@ -370,7 +376,8 @@ impl InvalidationLog {
         let members: Vec<_> =
             members.map(|it| (it.id, it.member.http, it.is_voter, it.is_reachable)).collect();
         if (&members, status.leader) != (&before.members, before.leader) {
-            (before.members, before.leader) = (members, status.leader);
+            before.members = members;
+            before.leader = status.leader;
             self.record(InvalidationSubject::Members);
         }
     }

@@ -94,7 +94,8 @@ impl FeedReader {
     /// Moves past the events that the consumer does not receive, and returns the next one that it
     /// does. An expired cursor yields a `gap` event that leads to the floor.
     pub(crate) fn peek(&mut self, state: &State, consumer: FeedConsumer<'_>) -> FeedStep {
-        let (after, floor) = (Revision(self.cursor.revision), floor(state));
+        let after = Revision(self.cursor.revision);
+        let floor = floor(state);
         if after < floor {
             return self.expiry(floor, state.history_floor().time.0);
         }
@@ -181,7 +182,8 @@ impl FeedReader {
         let Some(stored) = stored else {
             let first = writes.first().filter(|_| is_wanted_change)?;
             let mut next = self.event(CONFIG_CHANGED, cursor, first.time.0);
-            (next.event.changes, next.written_by) = (changes, Some(Arc::clone(first)));
+            next.event.changes = changes;
+            next.written_by = Some(Arc::clone(first));
             return Some(next);
         };
         let keys: Vec<_> =
@@ -213,7 +215,8 @@ impl FeedReader {
         event.service = stored.service;
         event.step = stored.step;
         event.reason = stored.reason.filter(|_| may_read_all);
-        (event.configs, event.changes) = (configs, changes);
+        event.configs = configs;
+        event.changes = changes;
         Some(next)
     }
 }

@@ -201,7 +201,8 @@ pub(crate) fn trim_writes(state: &State, limits: RingLimits) -> Vec<KvOp> {
         records.entry(namespace_of(entry)).or_default().push(((key, entry), entry.value.len()));
     }
     let [events, bytes] = [max_events, limits.bytes].map(|limit| limit - limit / SLACK_DIVISOR);
-    let (mut writes, mut floors) = (Vec::new(), namespace_floors(state, Revision(0)));
+    let mut writes = Vec::new();
+    let mut floors = namespace_floors(state, Revision(0));
     for (key, entry) in retention::excess(records, events, bytes).into_iter().take(TRIM_BATCH) {
         // An emergency change can have keys in several namespaces.
         let stored: StoredEvent = serde_json::from_slice(&entry.value).unwrap_or_default();

@@ -66,7 +66,8 @@ impl FeedFixture {
         let revision = self.0.revision().0 + 1;
         let mut guard = self.0.apply();
         for command in commands {
-            let (id, time) = (ProposalId::default(), Timestamp::at(revision));
+            let id = ProposalId::default();
+            let time = Timestamp::at(revision);
             guard.proposal(Revision(revision), &Proposal { id, time, command });
         }
         guard.set_applied(1, revision - 1, Revision(revision));
@@ -191,9 +192,11 @@ async fn peek_bounds_its_scan_and_keeps_event_until_consumed() {
     let feed = FeedFixture::new();
     (0..600).for_each(|number| feed.publish(&format!("other{number}")));
     feed.publish("a");
-    let (filter, caller) = (filter(&[], "a"), Caller::unrestricted());
+    let filter = filter(&[], "a");
+    let caller = Caller::unrestricted();
     let consumer = FeedConsumer { filter: &filter, namespaces: "*", caller: &caller };
-    let (mut reader, state) = (FeedReader::new(CLUSTER, FeedCursor::default()), feed.0.snapshot());
+    let mut reader = FeedReader::new(CLUSTER, FeedCursor::default());
+    let state = feed.0.snapshot();
     assert!(matches!(reader.peek(&state, consumer), FeedStep::Scanning));
     for _ in 0..2 {
         let FeedStep::Event(next) = reader.peek(&state, consumer) else { panic!("no event") };

@@ -130,7 +130,8 @@ impl FeedWatch {
         authors: &AuthorCache,
     ) -> Result<WatchItem, WatchEnd> {
         loop {
-            let (node, now) = (&self.node, Instant::now());
+            let node = &self.node;
+            let now = Instant::now();
             if node.has_leader() && node.staleness().is_none() {
                 self.had_leader = now;
             } else if now - self.had_leader >= LEADER_TIMEOUT {

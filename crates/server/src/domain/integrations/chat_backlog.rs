@@ -68,7 +68,8 @@ impl ChatBacklog {
         if event.kind == GAP {
             return self.messages.iter().any(|it| it.is_gap);
         }
-        let (namespace, is_service) = (namespace(event), event.service.is_some());
+        let namespace = namespace(event);
+        let is_service = event.service.is_some();
         let mut similar = self
             .messages
             .iter_mut()
@@ -149,12 +150,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn service_summary_has_latest_state_and_fits_wecom_limit() {
-        let (mut backlog, long) = (ChatBacklog::default(), "@".repeat(500));
+        let mut backlog = ChatBacklog::default();
+        let long = "@".repeat(500);
         let changes = (0..60).map(|number| (number, SERVICE_DOWN));
         for (number, kind) in
             changes.chain([(59, SERVICE_RECOVERED), (58, SERVICE_RECOVERED), (58, SERVICE_DOWN)])
         {
-            let (name, subscribers) = (format!("{number}{long}"), 1_000_000 + number);
+            let name = format!("{number}{long}");
+            let subscribers = 1_000_000 + number;
             let service = Some(EventService { name, subscribers, ..EventService::default() });
             add(&mut backlog, 0, &FeedEvent { service, ..event(&long, kind) });
         }

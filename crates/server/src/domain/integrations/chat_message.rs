@@ -98,7 +98,8 @@ struct SummaryLine {
 impl SummaryLine {
     fn new(event: &FeedEvent) -> Self {
         if let Some(service) = &event.service {
-            let (subject, count) = (service.full_name(), service.subscribers);
+            let subject = service.full_name();
+            let count = service.subscribers;
             let name = inert(&subject, MAX_CONFIG_BYTES);
             let (text, importance) = if event.kind == SERVICE_DOWN {
                 (format!("Down: {name} (subscribers: {count})"), count.saturating_add(1))
@@ -235,7 +236,8 @@ fn next_commands(event: &FeedEvent) -> Vec<String> {
 /// mention, a link or markup. Plain text has no escape syntax, and clients link whatever resembles
 /// a host name, so the characters with a special meaning are replaced with similar ones.
 fn inert(text: &str, max_bytes: usize) -> String {
-    let (mut result, mut characters) = (String::new(), text.chars());
+    let mut result = String::new();
+    let mut characters = text.chars();
     let mut is_in_address = starts_with_address(text);
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
@@ -293,7 +295,8 @@ mod tests {
     use crate::domain::events::event::EventService;
 
     fn event(kind: &str, text: &str, configs: usize) -> FeedEvent {
-        let (namespace, group) = ("prod".to_owned(), "G".to_owned());
+        let namespace = "prod".to_owned();
+        let group = "G".to_owned();
         FeedEvent {
             kind: kind.to_owned(),
             time: "2027-01-05T09:30:00.120+00:00".to_owned(),
@@ -365,7 +368,8 @@ mod tests {
     fn longest_message_fits_wecom_limit() {
         for text in ["a", "@", "测", "😀", "a.toml "].map(|it| it.repeat(3000)) {
             for kind in ["rollout.pending", "rollout.paused", "rollout.conflicted"] {
-                let (rollout, step) = (Some(u64::MAX), Some(u32::MAX));
+                let rollout = Some(u64::MAX);
+                let step = Some(u32::MAX);
                 let message = chat_text(&FeedEvent { rollout, step, ..event(kind, &text, 1003) });
                 assert!(message.len() <= 2048, "{} bytes", message.len());
                 assert!(message.contains("Other configs: 1000\n"), "{message}");

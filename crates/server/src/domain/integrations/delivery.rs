@@ -101,7 +101,8 @@ impl Integrations {
         let request =
             OutboundRequest { method: Method::POST, path: "", query: &query, headers, body };
         let response = self.send(name, &endpoint, request).await?;
-        let (status, retry_after) = (response.status, response.retry_after());
+        let status = response.status;
+        let retry_after = response.retry_after();
         check_chat_response(service, status, &response.body().await?)
             .map_err(|error| DeliveryError::Chat { error, retry_after })
     }
@@ -125,7 +126,8 @@ impl Integrations {
         ];
         let request = OutboundRequest { method: Method::POST, path: "", query: &[], headers, body };
         let response = self.send(name, &endpoint, request).await?;
-        let (status, retry_after) = (response.status, response.retry_after());
+        let status = response.status;
+        let retry_after = response.retry_after();
         // Only the status matters. Reading the body lets the next request reuse the connection.
         drop(response.body().await);
         if status.is_success() {
@@ -217,13 +219,15 @@ impl DeliveryWorker<'_> {
 
     fn progress(&self) -> DeliveryProgress {
         let cursor = self.backlog.start().unwrap_or(self.reader.cursor());
-        let (delivered_ms, discarded) = (self.delivered_ms, self.discarded.clone());
+        let delivered_ms = self.delivered_ms;
+        let discarded = self.discarded.clone();
         DeliveryProgress { cursor, delivered_ms, failure: self.failure.clone(), discarded }
     }
 
     /// Delivers or waits for one event. Returns false if the webhook is no longer active.
     async fn step(&mut self) -> bool {
-        let (node, cluster) = (&self.integrations.node, self.integrations.cluster());
+        let node = &self.integrations.node;
+        let cluster = self.integrations.cluster();
         let state = node.store().snapshot();
         let version = state.kv_entry(&version_key()).map(|entry| entry.modify_revision);
         let hook = self.find(&state).filter(|it| it.record.state(cluster).is_delivering());
@@ -233,11 +237,13 @@ impl DeliveryWorker<'_> {
             // An operator skipped events.
             self.backlog.remove(|start| start < stored.cursor);
             self.reader = FeedReader::new(cluster, stored.cursor.max(self.reader.cursor()));
-            (self.failure, self.failures) = (None, 0);
+            self.failure = None;
+            self.failures = 0;
         }
         let step = self.read(&state, &hook.record).await;
         drop(state);
-        let (has_turn, mut retry) = (std::mem::take(&mut self.has_turn), None);
+        let has_turn = std::mem::take(&mut self.has_turn);
+        let mut retry = None;
         match (step, hook.record.format.chat_service().filter(|_| self.backlog.start().is_some())) {
             (_, Some(_)) if !self.backlog.has_due_message() => sleep(CHANGE_CHECK_INTERVAL).await,
             (_, Some(service)) if has_turn => retry = self.send_message(&hook, service).await,
@@ -249,8 +255,8 @@ impl DeliveryWorker<'_> {
                 return true;
             }
             (FeedStep::Event(next), None) => {
-                let (cursor, event) =
-                    (next.cursor, self.integrations.authors.complete(*next).await);
+                let cursor = next.cursor;
+                let event = self.integrations.authors.complete(*next).await;
                 let result = self.integrations.post_standard(&hook, &event).await;
                 retry = self.record(&hook, &event.id, result);
                 if retry.is_none() {
@@ -260,7 +266,8 @@ impl DeliveryWorker<'_> {
             (FeedStep::Scanning, None) => tokio::task::yield_now().await,
             (FeedStep::CaughtUp(revision), None) => {
                 // The failed event no longer matches, because the filter or the endpoint changed.
-                (self.failure, self.failures) = (None, 0);
+                self.failure = None;
+                self.failures = 0;
                 wait_for_write(node, revision).await;
             }
         }
@@ -279,7 +286,8 @@ impl DeliveryWorker<'_> {
         let selection = hook.format.chat_service().map(|_| (hook.filter.clone(), namespaces()));
         if self.selection != selection {
             self.reader = FeedReader::new(self.integrations.cluster(), self.progress().cursor);
-            (self.selection, self.backlog) = (selection, ChatBacklog::default());
+            self.selection = selection;
+            self.backlog = ChatBacklog::default();
         }
         loop {
             match hook.peek(state, &mut self.reader) {
@@ -305,7 +313,8 @@ impl DeliveryWorker<'_> {
         service: ChatService,
     ) -> Option<Duration> {
         let message = self.backlog.take_turn()?;
-        let (start, id) = (message.start, message.first_id.clone());
+        let start = message.start;
+        let id = message.first_id.clone();
         let result = self.integrations.post_chat(hook, service, &message.text()).await;
         let retry = self.record(hook, &id, result);
         self.backlog.remove(|it| it == start && retry.is_none());
@@ -324,7 +333,9 @@ impl DeliveryWorker<'_> {
             if self.failure.take().is_some() {
                 tracing::info!(target: LOG_TARGET, webhook, "webhook delivery recovered");
             }
-            (self.delivered_ms, self.discarded, self.failures) = (Some(clock::unix_ms()), None, 0);
+            self.delivered_ms = Some(clock::unix_ms());
+            self.discarded = None;
+            self.failures = 0;
             return None;
         };
         self.failures = self.failures.saturating_add(1);
@@ -335,7 +346,8 @@ impl DeliveryWorker<'_> {
                     target: LOG_TARGET, webhook, event, %error, "chat message discarded"
                 );
                 self.discarded = Some(format!("discarded event {event}: {error}"));
-                (self.failure, self.failures) = (None, 0);
+                self.failure = None;
+                self.failures = 0;
                 return None;
             }
             DeliveryRecovery::Disable => {
@@ -405,7 +417,8 @@ impl DeliveryWorker<'_> {
             });
             Ok((write.into_iter().collect(), ()))
         };
-        let (node, deadline) = (&self.integrations.node, Instant::now() + RAFT_TIMEOUT);
+        let node = &self.integrations.node;
+        let deadline = Instant::now() + RAFT_TIMEOUT;
         if let Err(error) = update_kv(node, Subject::Integrations, deadline, decide).await {
             tracing::debug!(
                 target: LOG_TARGET, webhook = self.name, %error, "cannot save the webhook's cursor"

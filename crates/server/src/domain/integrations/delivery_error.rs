@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn rate_limit_waits_a_minute_unless_retry_after_is_set() {
-        let (body, requested) = (r#"{"errcode":45009}"#, Duration::from_secs(7));
+        let body = r#"{"errcode":45009}"#;
+        let requested = Duration::from_secs(7);
         for (header, delay) in [(None, RATE_LIMIT_DELAY), (Some(requested), requested)] {
             let recovery = chat_error(StatusCode::OK, body, header).recovery();
             assert_eq!(recovery, DeliveryRecovery::Retry(delay));

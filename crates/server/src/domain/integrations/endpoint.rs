@@ -171,7 +171,8 @@ impl Integrations {
         name: &str,
         endpoint: &'a OutboundEndpoint,
     ) -> Option<Vec<(&'a str, String)>> {
-        let (context, mut headers) = (endpoint.secret_context(name), Vec::new());
+        let context = endpoint.secret_context(name);
+        let mut headers = Vec::new();
         if let Some(ciphertext) = &endpoint.authorization {
             headers.push(("authorization", self.cipher.decrypt(&context, ciphertext)?));
         }

@@ -38,7 +38,8 @@ pub(super) fn parse_headers(
     }
     let mut parsed = BTreeMap::new();
     for (name, value) in headers {
-        let (name, value) = (name.to_ascii_lowercase(), value.trim());
+        let name = name.to_ascii_lowercase();
+        let value = value.trim();
         if name.len() > MAX_NAME_BYTES || HeaderName::from_bytes(name.as_bytes()).is_err() {
             return invalid("expected header names of 1 to 64 bytes, such as X-Scope-OrgID");
         }

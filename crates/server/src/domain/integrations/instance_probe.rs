@@ -50,7 +50,9 @@ impl Integrations {
             Url::parse(&format!("http://{address}{path}")).ok().filter(|_| is_valid_path(path));
         let url = url.ok_or(InstanceProbeError::Resolve)?;
         let client = HttpClient::pinned(None, found, TIMEOUT).map_err(InstanceProbeError::Setup)?;
-        let (method, headers, body) = (Method::GET, Vec::new(), Bytes::new());
+        let method = Method::GET;
+        let headers = Vec::new();
+        let body = Bytes::new();
         let response = client.send(HttpRequest { method, url, headers, body, timeout: TIMEOUT });
         Ok(response.await.map_err(InstanceProbeError::Request)?.status())
     }

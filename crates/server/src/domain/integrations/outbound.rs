@@ -163,7 +163,9 @@ impl Integrations {
         query: &[(&str, &str)],
     ) -> Result<OutboundResponse, OutboundError> {
         let endpoint = self.endpoint_for(name, namespace)?;
-        let (method, headers, body) = (Method::GET, Vec::new(), Bytes::new());
+        let method = Method::GET;
+        let headers = Vec::new();
+        let body = Bytes::new();
         self.send(name, &endpoint, OutboundRequest { method, path, query, headers, body }).await
     }
 

@@ -44,7 +44,8 @@ pub(super) struct EndpointPacer(Mutex<HashMap<String, Instant>>);
 impl EndpointPacer {
     /// Reserves an endpoint's next free `interval`, and returns its start. Webhooks thus take turns.
     pub(super) fn reserve(&self, name: &str, interval: Duration) -> Instant {
-        let (now, mut reserved) = (Instant::now(), self.0.lock());
+        let now = Instant::now();
+        let mut reserved = self.0.lock();
         reserved.retain(|_, until| *until > now);
         let until = reserved.entry(name.to_owned()).or_insert(now);
         std::mem::replace(until, *until + interval)
@@ -86,7 +87,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pacer_spaces_messages_per_endpoint() {
-        let (pacer, interval) = (EndpointPacer::default(), Duration::from_secs(3));
+        let pacer = EndpointPacer::default();
+        let interval = Duration::from_secs(3);
         let wait = |name| (pacer.reserve(name, interval) - Instant::now()).as_secs();
         assert_eq!(["a", "b", "a", "a"].map(wait), [0, 0, 3, 6]);
         tokio::time::advance(4 * interval).await;

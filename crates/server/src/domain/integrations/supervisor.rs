@@ -45,7 +45,8 @@ async fn supervise(integrations: &Integrations, metrics: &Metrics) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut deliveries = FuturesUnordered::new();
-    let (mut running, mut reported) = (BTreeSet::<String>::new(), Vec::<WebhookSummary>::new());
+    let mut running = BTreeSet::<String>::new();
+    let mut reported = Vec::<WebhookSummary>::new();
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
@@ -114,7 +115,8 @@ async fn write_as_leader(
         let has_writes = !writes.is_empty();
         Ok((writes, has_writes))
     };
-    let (node, deadline) = (&integrations.node, Instant::now() + RAFT_TIMEOUT);
+    let node = &integrations.node;
+    let deadline = Instant::now() + RAFT_TIMEOUT;
     let (has_writes, _) = update_kv(node, Subject::Integrations, deadline, with_result).await?;
     Ok(has_writes)
 }

@@ -121,7 +121,8 @@ impl Webhook {
     pub(super) fn peek(&self, state: &State, reader: &mut FeedReader) -> FeedStep {
         // An endpoint cannot be deleted while a webhook uses it.
         let namespaces = endpoint::find(state, &self.endpoint).unwrap_or_default().namespaces;
-        let (filter, caller) = (&self.filter, &Caller::unrestricted());
+        let filter = &self.filter;
+        let caller = &Caller::unrestricted();
         reader.peek(state, FeedConsumer { filter, namespaces: &namespaces, caller })
     }
 }
@@ -236,7 +237,8 @@ impl Integrations {
                 let progress = DeliveryProgress { cursor, ..DeliveryProgress::default() };
                 Webhook { cluster: self.cluster(), progress, ..Webhook::default() }
             });
-            (webhook.endpoint, webhook.filter) = (endpoint.clone(), filter.clone());
+            webhook.endpoint = endpoint.clone();
+            webhook.filter = filter.clone();
             webhook.format = format;
             if !format.is_standard() && filter.types.is_empty() {
                 webhook.filter.types = DEFAULT_CHAT_TYPES.map(str::to_owned).into();
@@ -244,7 +246,8 @@ impl Integrations {
             let mut generated = None;
             if old_format != Some(format) || secret.is_some() {
                 let new = self.new_secret(name, format, secret.as_deref())?;
-                (webhook.secret, webhook.previous_secret) = (new.ciphertext, None);
+                webhook.secret = new.ciphertext;
+                webhook.previous_secret = None;
                 generated = new.generated;
             }
             let summary = self.summarize_webhook(state, name, &webhook);
@@ -310,7 +313,8 @@ impl Integrations {
             if !webhook.state(self.cluster()).is_delivering() {
                 webhook.progress.failure = None;
             }
-            (webhook.cluster, webhook.is_disabled) = (self.cluster(), false);
+            webhook.cluster = self.cluster();
+            webhook.is_disabled = false;
             Ok(None)
         };
         self.change_webhook(name, deadline, resume).await
@@ -337,7 +341,8 @@ impl Integrations {
                     return Err(IntegrationError::NothingToSkip(name.to_owned()));
                 }
             };
-            (webhook.progress.cursor, webhook.progress.failure) = (cursor, None);
+            webhook.progress.cursor = cursor;
+            webhook.progress.failure = None;
             Ok(None)
         };
         self.change_webhook(name, deadline, skip).await

@@ -36,7 +36,8 @@ impl HeldLock {
             }
         };
         let remaining_ms = entry.expires.map_or(0, |expires| expires.0.saturating_sub(now.0));
-        let (name, token) = (LockName::parse(name)?, entry.create_revision);
+        let name = LockName::parse(name)?;
+        let token = entry.create_revision;
         Some(Self { name, kind, owner, holds, token, remaining_ms })
     }
 }
@@ -49,7 +50,8 @@ pub(crate) fn held(
     name: &str,
     cancellation: &Cancellation,
 ) -> Vec<HeldLock> {
-    let (state, now) = (node.store().snapshot(), node.monotonic_time());
+    let state = node.store().snapshot();
+    let now = node.monotonic_time();
     let mut locks: Vec<HeldLock> = cancellation
         .until_canceled(state.kv_entries_with_prefix(Table::Lock, ""))
         .filter(|(_, entry)| entry.is_live(now))

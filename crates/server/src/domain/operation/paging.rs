@@ -13,7 +13,8 @@ pub(crate) struct ListSlice<T> {
 impl<T> ListSlice<T> {
     /// Selects up to `max` items after skipping `skip`.
     pub(crate) fn select(all: Vec<T>, skip: usize, max: usize) -> Self {
-        let (total, end) = (all.len(), skip.saturating_add(max));
+        let total = all.len();
+        let end = skip.saturating_add(max);
         let items = all.into_iter().skip(skip).take(max).collect();
         Self { total, items, next: (end < total).then_some(end) }
     }
@@ -40,7 +41,8 @@ pub(crate) struct Page<T> {
 impl<T> Page<T> {
     /// Selects one page of a list.
     pub(crate) fn select(all: Vec<T>, number: usize, size: usize) -> Self {
-        let (total, first) = (all.len(), number.saturating_sub(1).saturating_mul(size));
+        let total = all.len();
+        let first = number.saturating_sub(1).saturating_mul(size);
         let items = all.into_iter().skip(first).take(size).collect();
         Self { total, number, size, items }
     }

@@ -42,7 +42,8 @@ impl PolicyRule {
 
     /// Returns the patterns of the rule, which has this index in its policy.
     fn pattern(&self, index: usize) -> ConfigPattern {
-        let (group, data_id) = (self.group.clone(), self.data_id.clone());
+        let group = self.group.clone();
+        let data_id = self.data_id.clone();
         ConfigPattern { field: format!("rules[{index}]"), group, data_id }
     }
 

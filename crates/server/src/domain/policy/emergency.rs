@@ -61,7 +61,8 @@ impl Emergency {
             0 => format!("{first}: {reason}"),
             others => format!("{first} and {others} more: {reason}"),
         };
-        let (action, outcome) = (AUDIT_ACTION.to_owned(), Outcome::Done);
+        let action = AUDIT_ACTION.to_owned();
+        let outcome = Outcome::Done;
         let event = AuditEvent { actor: actor.clone(), action, outcome, resource: String::new() };
         let record = AuditRecord {
             time_ms: clock::unix_ms(),

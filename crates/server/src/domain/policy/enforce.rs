@@ -82,7 +82,9 @@ impl<'a> From<&'a GrayChange> for WrittenPart<'a> {
 
 /// Returns the parts of a command in the order in which apply numbers them. Does not allocate.
 pub(crate) fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> {
-    let (mut single, mut changes, mut grays) = (None, &[][..], &[][..]);
+    let mut single = None;
+    let mut changes = &[][..];
+    let mut grays = &[][..];
     match command {
         Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content))),
         Command::Remove(it) => single = Some((&it.key, PartKind::Remove)),
@@ -187,7 +189,9 @@ fn decide<'a>(
     parts: impl Iterator<Item = WrittenPart<'a>>,
     PolicyOverride { emergency, ends_freeze, is_recovery }: PolicyOverride<'_>,
 ) -> Result<PolicyDecision, OperationError> {
-    let (mut policies, mut unfrozen, now_ms) = (BTreeMap::new(), None, node.date().0);
+    let mut policies = BTreeMap::new();
+    let mut unfrozen = None;
+    let now_ms = node.date().0;
     for (position, part) in (1..).zip(parts) {
         if let PartKind::Publish(content) = part.kind {
             check_policy_level(node, part.key, content)?;

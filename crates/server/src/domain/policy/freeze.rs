@@ -35,7 +35,8 @@ impl FreezeWindow {
     /// ahead of UTC. Returns `None` if the text is malformed or the window is empty.
     pub(super) fn parse_weekly(text: &str, offset_minutes: i64) -> Option<Self> {
         let (start, end) = text.split_once('-')?;
-        let (start, end) = (time_in_week_ms(start)?, time_in_week_ms(end)?);
+        let start = time_in_week_ms(start)?;
+        let end = time_in_week_ms(end)?;
         let length_ms = (end + WEEK_MS - start) % WEEK_MS;
         let start_ms = (start + WEEK_MS).checked_add_signed(-offset_minutes * 60_000)? % WEEK_MS;
         (length_ms > 0).then_some(Self::Weekly { start_ms, length_ms })
@@ -157,7 +158,8 @@ mod tests {
 
     #[test]
     fn adjoining_windows_are_merged() {
-        let (from_ms, until_ms) = (ms("2027-02-08T08:00:00Z"), ms("2027-02-10T00:00:00Z"));
+        let from_ms = ms("2027-02-08T08:00:00Z");
+        let until_ms = ms("2027-02-10T00:00:00Z");
         let holiday =
             Freeze { window: FreezeWindow::Dated { from_ms, until_ms }, reason: "x".to_owned() };
         let freezes = [holiday, weekly("Fri 18:00-Mon 08:00", "+00:00")];

@@ -112,7 +112,8 @@ fn parse_rule(
             rule.optional(name, NAME_PATTERN, |it| it.as_str().filter(|it| is_name_pattern(it)));
         pattern.map(|pattern| pattern.unwrap_or("*").to_owned())
     };
-    let (group, data_id) = (pattern("group")?, pattern("dataId")?);
+    let group = pattern("group")?;
+    let data_id = pattern("dataId")?;
     let expected = format!("an integer from 0 to {MAX_APPROVALS}");
     let approvals = rule.optional("approvals", &expected, |value| {
         u32::try_from(value.as_u64()?).ok().filter(|count| *count <= MAX_APPROVALS)

@@ -43,7 +43,8 @@ static EMPTY: LazyLock<ParsedPolicy> = LazyLock::new(|| {
 });
 
 fn parse_cached(namespace: &str, entry: &ConfigEntry) -> ParsedPolicy {
-    let (revision, md5) = (entry.modify_revision(), entry.md5());
+    let revision = entry.modify_revision();
+    let md5 = entry.md5();
     if let Some(cached) = CACHE.lock().get(namespace)
         && (cached.revision, cached.md5) == (revision, md5)
     {
@@ -183,7 +184,8 @@ impl NamespacePolicy {
         keys: impl IntoIterator<Item = &'a GroupKey>,
         now_ms: u64,
     ) -> Result<Requirements, PolicyViolation> {
-        let (mut required, mut is_freezable) = (Requirements::default(), false);
+        let mut required = Requirements::default();
+        let mut is_freezable = false;
         for key in keys {
             let protection = self.protection(key)?;
             required.approvals = required.approvals.max(protection.approvals);
@@ -192,7 +194,8 @@ impl NamespacePolicy {
             if let Some(strategy) = protection.strategy {
                 let first = required.strategy.get_or_insert_with(|| strategy.to_owned());
                 if first != strategy {
-                    let (first, second) = (first.clone(), strategy.to_owned());
+                    let first = first.clone();
+                    let second = strategy.to_owned();
                     return Err(PolicyViolation::DifferentStrategies { first, second });
                 }
             }

@@ -208,7 +208,9 @@ fn parse_addresses(operand: &Value, path: &str) -> Result<Vec<String>, InvalidSt
 
 /// Checks that counts and percentages increase, and that the last step reaches all clients.
 fn check_sequence(steps: &[RolloutStep]) -> Result<(), InvalidStrategy> {
-    let (mut count, mut percent, mut addresses) = (0, 0, 0);
+    let mut count = 0;
+    let mut percent = 0;
+    let mut addresses = 0;
     for (index, step) in steps.iter().enumerate() {
         let field = |name: &str| format!("steps[{index}].{name}");
         let not_larger = |name: &str, previous: u32| {

@@ -80,7 +80,8 @@ pub(crate) fn local_callers(
     subscriptions: &Subscriptions,
     service: &ServiceKey,
 ) -> NodeCallers {
-    let (now_ms, publishers) = (clock::unix_ms(), node.naming().publishers(service));
+    let now_ms = clock::unix_ms();
+    let publishers = node.naming().publishers(service);
     let own: HashSet<_> = publishers.iter().map(|(client, _)| client.as_str()).collect();
     let mut dependencies = BTreeMap::new();
     let mut inspect = |target: &ServiceKey, read: &ClientRead| {
@@ -102,12 +103,14 @@ pub(crate) fn local_callers(
             }
         }
     }
-    let (record, mut callers) = (usage.services.get(service), Vec::new());
+    let record = usage.services.get(service);
+    let mut callers = Vec::new();
     for (_, read) in record.readers {
         callers.push(match subscribed.remove(&subscriber_key(&read)) {
             // Only the record has the user and the services.
             Some(mut lookup) => {
-                (lookup.read.client, lookup.read.services) = (read.client, read.services);
+                lookup.read.client = read.client;
+                lookup.read.services = read.services;
                 lookup
             }
             None => ServiceLookup { read: *read, subscription: None },
@@ -142,14 +145,16 @@ pub(crate) async fn describe(
         CALLERS.query_all(node, service.clone()).await;
     let observation = Observation::common(nodes.iter().map(|node| &node.observation), silent_nodes);
     let is_cut = nodes.iter().any(|node| node.is_cut);
-    let (mut callers, mut dependencies) = (Vec::new(), BTreeMap::new());
+    let mut callers = Vec::new();
+    let mut dependencies = BTreeMap::new();
     for response in nodes {
         for ServiceLookup { mut read, subscription } in response.callers {
             // A client at the service's own address is more likely another process on that host.
             if read.connection.is_empty() && read.services.contains(service) {
                 read.services.clear();
             }
-            let (is_subscribed, port) = (subscription.is_some(), subscription.unwrap_or_default());
+            let is_subscribed = subscription.is_some();
+            let port = subscription.unwrap_or_default();
             callers.push(NamedReader { port, is_subscribed, ..NamedReader::new(&read, viewer) });
         }
         for (target, last_ms) in response.dependencies {

@@ -151,7 +151,8 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
     for group in groups {
         let row = group.row();
         let sum = all.entry(row.application.clone()).or_default();
-        (sum.name, sum.name_source) = (row.application, row.name_source.min(sum.name_source));
+        sum.name = row.application;
+        sum.name_source = row.name_source.min(sum.name_source);
         sum.namespaces.extend(row.namespaces);
         sum.sdks.extend(Some(row.sdk).filter(|it| !it.is_empty()));
         sum.clients += 1;

@@ -70,7 +70,8 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     if !query.serves_data {
         return report;
     }
-    let (state, owned_viewer) = (node.store().snapshot(), viewer.clone());
+    let state = node.store().snapshot();
+    let owned_viewer = viewer.clone();
     let check_rollouts = move || rollouts::check(&state, &owned_viewer, clock::unix_ms());
     let (services, findings, rollouts) = tokio::join!(
         timeout(CHECK_TIMEOUT, Box::pin(services::check(query))),

@@ -157,7 +157,8 @@ impl<'c> ActionContext<'c> {
     }
 
     fn authorize(self, action: RolloutAction, rollout: &Rollout) -> Result<(), RolloutError> {
-        let (permission, keys) = (self.permission(action, rollout), rollout.keys());
+        let permission = self.permission(action, rollout);
+        let keys = rollout.keys();
         if rollout.is_granted_by_name(self.caller, permission) {
             return Ok(());
         }
@@ -219,7 +220,8 @@ impl<'c> ActionContext<'c> {
                 revert_obstacle(self.state, stored, context.date)
                     .map(reject)
                     .map_or(Ok(()), Err)?;
-                let (user, time) = (source.user.clone(), context.date);
+                let user = source.user.clone();
+                let time = context.date;
                 update.after.reverted = Some(UserAndTime { user, time });
                 let mut note = if reached.is_empty() {
                     source.note.clone()

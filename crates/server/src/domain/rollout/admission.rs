@@ -82,8 +82,8 @@ pub(super) fn check(
     size: usize,
 ) -> Result<(), RolloutError> {
     let usage @ QuotaUsage { used_bytes, quota_bytes } = node.quota_usage();
-    let (tenant, [mut count, mut bytes]) =
-        (Tenant::namespace(namespace), PendingUsage::read(state));
+    let tenant = Tenant::namespace(namespace);
+    let [mut count, mut bytes] = PendingUsage::read(state);
     // Small rollouts are exempt from the data quota, so limit them here. Deletions always pass,
     // because under a policy they are the only way to make room.
     if used_bytes > quota_bytes

@@ -68,7 +68,8 @@ async fn check(
     stored: StoredRollout,
     previous: Option<BaselineWatch>,
 ) -> (u64, BaselineWatch) {
-    let (rollout, id) = (&stored.rollout, stored.rollout.id);
+    let rollout = &stored.rollout;
+    let id = stored.rollout.id;
     let baseline = state.kv_entry(&storage::baseline_key(id)).map(|entry| entry.modify_revision);
     let mut watch = match previous {
         Some(previous) if previous.baseline == baseline => previous.watch,
@@ -128,7 +129,8 @@ async fn decide(
         }
         WatchAction::Commit(decided) => Some(*decided),
     };
-    let (notes, reached) = (watch.monitor.take_notes(), reached.unwrap_or_default());
+    let notes = watch.monitor.take_notes();
+    let reached = reached.unwrap_or_default();
     let decided = decided.or_else(|| (!notes.is_empty()).then(DecidedTransition::default));
     Ok(decided.map(|decided| DecidedTransition { notes, reached, ..decided }))
 }

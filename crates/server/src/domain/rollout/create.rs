@@ -282,7 +282,8 @@ fn set_schedule(rollout: &mut Rollout, request: &NewRollout) -> Result<(), Rollo
     if request.not_before.is_some_and(|not_before| not_after <= not_before) {
         return Err(RolloutError::invalid(field, "must be later than notBefore"));
     }
-    (rollout.not_before, rollout.not_after) = (request.not_before, not_after);
+    rollout.not_before = request.not_before;
+    rollout.not_after = not_after;
     Ok(())
 }
 
@@ -348,7 +349,8 @@ fn apply_policy(
         RolloutError::invalid("strategy", reason)
     };
     let strategy = policy.strategy(&name).ok_or_else(unknown)?.clone();
-    (rollout.strategy_name, rollout.strategy) = (Some(name), strategy);
+    rollout.strategy_name = Some(name);
+    rollout.strategy = strategy;
     check_staging(state, rollout)
 }
 
@@ -357,7 +359,8 @@ fn apply_policy(
 fn check_staging(state: &State, rollout: &mut Rollout) -> Result<(), RolloutError> {
     let updated = rollout.updated_keys();
     if updated.iter().all(is_policy_key) {
-        (rollout.strategy_name, rollout.strategy) = (None, Strategy::default());
+        rollout.strategy_name = None;
+        rollout.strategy = Strategy::default();
         return Ok(());
     }
     // A rollout locks its configs, and a locked policy could not be frozen.
@@ -381,7 +384,8 @@ fn check_staging(state: &State, rollout: &mut Rollout) -> Result<(), RolloutErro
 /// Rejects probe gates, and creations and removals in a staged rollout, while an older node could
 /// become the leader.
 fn check_delivery_level(node: &Node, rollout: &Rollout) -> Result<(), OperationError> {
-    let (required, has) = (DELIVERY_LEVEL, node.feature_level());
+    let required = DELIVERY_LEVEL;
+    let has = node.feature_level();
     let is_mixed = rollout.changes.iter().any(|it| it.operation != PlannedOperation::Update);
     if (is_mixed && rollout.strategy.is_staged() || rollout.strategy.has_probe()) && has < required
     {

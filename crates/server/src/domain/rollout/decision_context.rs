@@ -104,7 +104,8 @@ fn active_in(state: &State, namespace: &str) -> usize {
     // This runs for every pending rollout, so avoid decoding. A record begins with its ID, which is
     // a number, and its namespace.
     let field = format!("\"namespace\":{},", serde_json::Value::from(namespace));
-    let (mut own, mut all) = (0, 0);
+    let mut own = 0;
+    let mut all = 0;
     for (_, entry) in RolloutPhase::Active.entries(state) {
         let after_id = entry.value.splitn(2, |byte| *byte == b',').nth(1);
         own += usize::from(after_id.is_some_and(|rest| rest.starts_with(field.as_bytes())));

@@ -38,7 +38,8 @@ impl RolloutContents<'_> {
             let rule = cohort_rule(self.id, self.steps, step, cohort.threshold, selected);
             GrayRule::Rollout(Box::new(rule))
         };
-        let (old, new) = (rule(before, self.selected[0]), rule(after, self.selected[1]));
+        let old = rule(before, self.selected[0]);
+        let new = rule(after, self.selected[1]);
         let keys = self.keys.iter().cloned();
         let grays = match (before.state.is_active(), after.state.is_active()) {
             (false, true) => self.items.iter().filter_map(|it| stage(it, new.clone())).collect(),

@@ -114,24 +114,29 @@ impl FleetRun {
     fn commit(&mut self, decided: DecidedTransition) {
         let update = RolloutUpdate::new(&self.stored, "", self.fleet.now * 1000);
         let update = update.decided(decided).unwrap();
-        let (after, baseline) = (update.after, update.baseline);
+        let after = update.after;
+        let baseline = update.baseline;
         self.stored.rollout = after;
         self.fleet.change_rule();
         if let Some(baseline) = baseline {
             let watch = StepWatch::new(&self.stored.rollout, baseline.clone(), self.watch.take());
-            (self.baseline, self.watch, self.samples) = (baseline, Some(watch), 0);
+            self.baseline = baseline;
+            self.watch = Some(watch);
+            self.samples = 0;
         }
     }
 
     fn select(&mut self, step: usize) -> Option<DecidedTransition> {
-        let (sample, rollout) = (&self.fleet.sample(TIMING.interval), &self.stored.rollout);
+        let sample = &self.fleet.sample(TIMING.interval);
+        let rollout = &self.stored.rollout;
         let context = SelectionContext { sample, earlier: &self.baseline, can_name: true };
         DecidedTransition::select(rollout, step, select(rollout, step, context).unwrap())
     }
 
     /// Samples the gates and decides, as the controller does once per interval.
     fn check(&mut self) -> Option<DecidedTransition> {
-        let (rollout, now) = (&self.stored.rollout, self.fleet.now);
+        let rollout = &self.stored.rollout;
+        let now = self.fleet.now;
         if rollout.progress.state == RolloutState::Pending {
             return self.select(1);
         }
@@ -174,7 +179,8 @@ impl FleetRun {
             let messages: Vec<_> = report.gates.iter().map(|gate| &gate.message).collect();
             println!("{now} step {} {messages:?} add {:?}", rollout.progress.step, report.refill);
         }
-        let (date, now) = (now * 1000, MonotonicTime(now * 1000));
+        let date = now * 1000;
+        let now = MonotonicTime(now * 1000);
         let context = DecisionContext { date, now, cluster: 0, is_frozen: false, timing: TIMING };
         match watch.decide(rollout, Some(&report), &context) {
             WatchAction::Wait => None,
@@ -189,7 +195,8 @@ impl FleetRun {
     /// Runs until the rollout ends or pauses. For a harmful change, a person resumes the pause that
     /// precedes a shared address, because the gates have had nothing to observe.
     fn run(&mut self) -> FleetOutcome {
-        let (change, mut rule) = (self.fleet.scenario.change, self.stored.rollout.rule());
+        let change = self.fleet.scenario.change;
+        let mut rule = self.stored.rollout.rule();
         loop {
             self.fleet.tick(&rule);
             if self.fleet.now >= END {
@@ -210,7 +217,8 @@ impl FleetRun {
                 self.commit(decided);
                 rule = self.stored.rollout.rule();
             }
-            let (fleet, rollout) = (&self.fleet, &self.stored.rollout);
+            let fleet = &self.fleet;
+            let rollout = &self.stored.rollout;
             let gate = rollout.cause.as_ref().and_then(|cause| cause.gate.as_ref());
             let is_shared =
                 gate.is_some_and(|gate| gate.hold && gate.code == GateCode::EmptyCohort);
@@ -248,7 +256,8 @@ impl FleetRun {
 
     /// Deploys a service after the completion. Returns whether `doctor` reports a problem in ten minutes.
     fn is_reported_afterward(&mut self) -> bool {
-        let (fleet, rule) = (&mut self.fleet, self.stored.rollout.rule());
+        let fleet = &mut self.fleet;
+        let rule = self.stored.rollout.rule();
         let completed = fleet.now;
         fleet
             .scenario
@@ -280,7 +289,8 @@ fn simulate(default_seeds: Range<u64>) -> FleetResults {
         let mut run = FleetRun::new(seed, traced.is_some());
         let outcome = run.run();
         if run.is_traced {
-            let (fleet, cause) = (&run.fleet, &run.stored.rollout.cause);
+            let fleet = &run.fleet;
+            let cause = &run.stored.rollout.cause;
             println!("{:?}\n{} exits; {cause:?}", fleet.scenario, fleet.exits);
         }
         results.entry((run.fleet.scenario.change, outcome)).or_default().push(seed);

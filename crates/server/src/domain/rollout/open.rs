@@ -72,7 +72,8 @@ pub(crate) fn changes(
             if idle.get(index) == Some(&true) && caller.can(&key, Action::Read) {
                 continue;
             }
-            let (operation, state) = (change.operation, rollout.progress.state);
+            let operation = change.operation;
+            let state = rollout.progress.state;
             found.push(OpenChange { key, operation, rollout: rollout.id, state, may_abort });
         }
     }

@@ -150,7 +150,8 @@ impl ChangeVersions {
             change(field, before.as_deref().unwrap_or_default(), after.as_deref()?)
         };
         let hide = |key: &str, label: &'static str| if key.is_empty() { "" } else { label };
-        let (old_key, new_key) = (&old.encrypted_data_key, &new.encrypted_data_key);
+        let old_key = &old.encrypted_data_key;
+        let new_key = &new.encrypted_data_key;
         let changes = [
             change("type", old_type.unwrap_or_default(), after.version.content_type.as_str()),
             change("description", &old.description, &new.description),

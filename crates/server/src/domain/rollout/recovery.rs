@@ -94,7 +94,8 @@ async fn unhealthy_clients(
         return rollout.has_unrecovered().then(BTreeSet::new);
     }
     let reached = &rollout.cause.as_ref()?.restart_addresses;
-    let (configs, mut targets) = (clients_of(node, &rollout.updated_keys()).await, BTreeSet::new());
+    let configs = clients_of(node, &rollout.updated_keys()).await;
+    let mut targets = BTreeSet::new();
     // As in the gate, a client without an instance is not probed beside registered ones.
     let probed = configs.iter().flat_map(|config| {
         let has_services = config.clients.iter().any(|it| it.has_registered);

@@ -94,7 +94,8 @@ pub(crate) async fn plan(
     revision: Revision,
     source: &WriteSource,
 ) -> Result<Vec<ChangeItem>, OperationError> {
-    let (state, source) = (node.store().snapshot(), source.clone());
+    let state = node.store().snapshot();
+    let source = source.clone();
     let mut keys = written_keys(&state, revision);
     keys.retain(|key| state.config(key).is_some());
     let is_open = |key: &GroupKey| {
@@ -112,7 +113,8 @@ pub(crate) async fn plan(
 }
 
 fn republish(key: &GroupKey, config: &ConfigEntry, source: &WriteSource) -> Option<ChangeItem> {
-    let (stored, content_type) = (config.content(), config.content_type());
+    let stored = config.content();
+    let content_type = config.content_type();
     let metadata = stored_metadata(config);
     let is_plain = metadata.encrypted_data_key.is_empty()
         && !key.data_id().starts_with(CIPHER_PREFIX)

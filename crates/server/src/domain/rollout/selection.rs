@@ -50,7 +50,8 @@ pub(super) fn select(
     context: SelectionContext<'_>,
 ) -> Option<StepSelection> {
     let SelectionContext { sample, earlier, can_name } = context;
-    let (id, steps) = (rollout.id, &rollout.strategy.steps);
+    let id = rollout.id;
+    let steps = &rollout.strategy.steps;
     let selector = &steps.get(step.checked_sub(1)?)?.selector;
     let mut threshold = rollout.progress.cohort.threshold;
     let with = |threshold| named_shares(rollout, step, selector, threshold, sample);
@@ -86,7 +87,8 @@ fn named_shares(
     threshold: Option<u64>,
     sample: &ClientSample,
 ) -> Vec<String> {
-    let (mut shares, mut spared) = (Vec::new(), BTreeSet::new());
+    let mut shares = Vec::new();
+    let mut spared = BTreeSet::new();
     for config in sample.configs.iter().filter(|config| !config.is_created) {
         for clients in sample.applications(config).into_values() {
             let wanted = selector.share_of(clients.len()).unwrap_or_default();
@@ -103,7 +105,8 @@ fn named_shares(
     // An address that a small application needs also counts for the large ones that share it.
     shares.sort_by_key(|share| share.clients.len());
     let rule = cohort_rule(rollout.id, &rollout.strategy.steps, step, threshold, &rollout.selected);
-    let (mut selected, mut added) = (rollout.selected.clone(), BTreeSet::new());
+    let mut selected = rollout.selected.clone();
+    let mut added = BTreeSet::new();
     for ApplicationShare { config, clients, wanted } in shares {
         let (cohort, control): (Vec<_>, Vec<_>) = clients.into_iter().partition(|it| {
             config.outdated_at(it, &rule).is_some() || added.contains(it.identity.address.as_str())

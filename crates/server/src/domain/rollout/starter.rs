@@ -48,7 +48,8 @@ pub(super) async fn run(driver: &RolloutDriver) {
     loop {
         sleep(timing.interval / CHECKS_PER_INTERVAL).await;
         if !driver.is_leading() {
-            (known, leading_since) = (BTreeMap::new(), None);
+            known = BTreeMap::new();
+            leading_since = None;
             continue;
         }
         let is_warm = leading_since.get_or_insert_with(Instant::now).elapsed() >= timing.warm_up();
@@ -93,7 +94,8 @@ async fn decide(
     match start_decision(&driver.node, state, rollout) {
         StartDecision::Start => {}
         StartDecision::Wait(_) => {
-            (pending.preflight, pending.waiting_since) = (None, None);
+            pending.preflight = None;
+            pending.waiting_since = None;
             return Ok(None);
         }
         StartDecision::Expire => {
@@ -131,8 +133,8 @@ async fn decide(
         Ok(()) => {}
         Err(error @ (OperationError::Invalid { .. } | OperationError::OverCapacity { .. })) => {
             // A validation error can quote the content, which not every reader may see.
-            let (part, is_invalid) =
-                (error.part(), matches!(error, OperationError::Invalid { .. }));
+            let part = error.part();
+            let is_invalid = matches!(error, OperationError::Invalid { .. });
             let problem = if is_invalid { "fails validation" } else { "exceeds a capacity limit" };
             let message = format!("Change {part} now {problem}. Submit it again for the details.");
             return end(

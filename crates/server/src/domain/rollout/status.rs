@@ -94,7 +94,9 @@ impl RolloutStatus {
 
     /// Logs and counts an update that this node has committed.
     pub(super) fn record_update(&self, before: &Rollout, after: &Rollout) {
-        let (id, state, step) = (after.id, after.progress.state, after.progress.step);
+        let id = after.id;
+        let state = after.progress.state;
+        let step = after.progress.step;
         if (before.progress.state, before.progress.step) == (state, step) {
             return;
         }

@@ -117,7 +117,8 @@ pub(crate) fn recent_or_unrecovered(state: &State, since_ms: u64) -> Vec<StoredR
     let mut ended: Vec<_> = RolloutPhase::Ended.entries(state).map(|(_, entry)| entry).collect();
     ended.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.create_revision));
     // Searching an old record is much faster than decoding it.
-    let (finder, mut is_recent) = (memchr::memmem::Finder::new(r#""unrecovered":[""#), true);
+    let finder = memchr::memmem::Finder::new(r#""unrecovered":[""#);
+    let mut is_recent = true;
     let found = ended.into_iter().filter_map(|entry| {
         let is_wanted = is_recent || finder.find(&entry.value).is_some();
         let stored = is_wanted.then(|| StoredRollout::decode(entry))??;

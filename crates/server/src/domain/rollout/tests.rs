@@ -216,7 +216,8 @@ fn pending_rollout_starts_only_when_ready() {
         active: MAX_ACTIVE - 1,
     };
     let full = StartConditions { active: MAX_ACTIVE, ..ready };
-    let (now, wait) = (decision_context(), StartDecision::Wait);
+    let now = decision_context();
+    let wait = StartDecision::Wait;
     for (conditions, context, expected) in [
         (ready, now, StartDecision::Start),
         (ready, DecisionContext { date: 999, ..now }, wait(WaitReason::Schedule)),

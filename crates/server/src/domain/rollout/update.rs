@@ -64,7 +64,8 @@ impl DecidedTransition {
         } else {
             return None;
         };
-        let (baseline, selected) = (Some(baseline), Some(selected));
+        let baseline = Some(baseline);
+        let selected = Some(selected);
         Some(Self { baseline, selected, detail, ..Self::new(transition, None) })
     }
 }
@@ -120,7 +121,8 @@ impl<'a> RolloutUpdate<'a> {
     /// Starts an update that `user` makes at the Unix time `date`.
     pub(super) fn new(before: &'a StoredRollout, user: &'a str, date: u64) -> Self {
         let after = Rollout { updated: date, ..before.rollout.clone() };
-        let (reached, detail) = (Vec::new(), String::new());
+        let reached = Vec::new();
+        let detail = String::new();
         Self { before, after, user, event: None, baseline: None, reached, detail }
     }
 
@@ -129,8 +131,9 @@ impl<'a> RolloutUpdate<'a> {
         for note in decided.notes {
             self.note("measurement", note);
         }
-        (self.baseline, self.reached, self.detail) =
-            (decided.baseline, decided.reached, decided.detail);
+        self.baseline = decided.baseline;
+        self.reached = decided.reached;
+        self.detail = decided.detail;
         self.after.added_keys = decided.added_keys.unwrap_or(self.after.added_keys);
         if let Some(selected) = decided.selected {
             self.after.selected = selected;
@@ -155,7 +158,8 @@ impl<'a> RolloutUpdate<'a> {
     }
 
     fn entry(&self, name: &str, message: String) -> TimelineEntry {
-        let (event, user) = (name.to_owned(), self.user.to_owned());
+        let event = name.to_owned();
+        let user = self.user.to_owned();
         TimelineEntry { time: self.after.updated, event, user, step: self.after.step(), message }
     }
 
@@ -204,7 +208,8 @@ impl<'a> RolloutUpdate<'a> {
         transition: Transition,
         mut cause: Option<RolloutCause>,
     ) -> Option<Self> {
-        let (before, date) = (self.after.progress, self.after.updated);
+        let before = self.after.progress;
+        let date = self.after.updated;
         let steps = &self.after.strategy.steps;
         let progress = before.after(transition, steps.len())?;
         let bake_ms = steps.get(progress.step.wrapping_sub(1)).map_or(0, |step| step.bake_ms);
@@ -257,14 +262,16 @@ impl<'a> RolloutUpdate<'a> {
     /// # Errors
     /// [`RolloutError::Unreadable`] if the transition publishes contents that are missing.
     pub(super) fn into_transaction(mut self, state: &State) -> Result<Transaction, RolloutError> {
-        let (before, after) = (&self.before.rollout.progress, &self.after.progress);
-        let (id, keys) = (self.after.id, self.after.updated_keys());
+        let before = &self.before.rollout.progress;
+        let after = &self.after.progress;
+        let id = self.after.id;
+        let keys = self.after.updated_keys();
         let publishes = needs_contents(before.state, after.state);
         let items = if publishes { storage::contents(state, id) } else { Some(Vec::new()) };
         let (items, others) =
             unstaged::split(&self.after, items.ok_or(RolloutError::Unreadable(id))?);
-        let (steps, selected) =
-            (&self.after.strategy.steps, [&*self.before.rollout.selected, &self.after.selected]);
+        let steps = &self.after.strategy.steps;
+        let selected = [&*self.before.rollout.selected, &self.after.selected];
         let contents = RolloutContents { id, steps, keys: &keys, selected, items: &items };
         let mut transaction = contents.transaction(before, after);
         if publishes {
@@ -305,8 +312,9 @@ impl<'a> RolloutUpdate<'a> {
     }
 
     fn record_writes(&self) -> Vec<KvOp> {
-        let (id, state, revision) =
-            (self.after.id, self.after.progress.state, self.before.revision);
+        let id = self.after.id;
+        let state = self.after.progress.state;
+        let revision = self.before.revision;
         let from = RolloutPhase::from_state(self.before.rollout.progress.state);
         let to = RolloutPhase::from_state(state);
         let mut writes = if from == to {

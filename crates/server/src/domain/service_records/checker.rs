@@ -190,7 +190,8 @@ pub fn split_headers(headers: &str) -> impl Iterator<Item = &str> {
 /// Parses `name:value`. Returns `None` also for a header that announces a body.
 pub fn parse_header(header: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = header.split_once(':')?;
-    let (name, value): (HeaderName, _) = (name.trim().parse().ok()?, value.trim().parse().ok()?);
+    let name: HeaderName = name.trim().parse().ok()?;
+    let value = value.trim().parse().ok()?;
     (name != CONTENT_LENGTH && name != TRANSFER_ENCODING).then_some((name, value))
 }
 
@@ -202,7 +203,8 @@ mod tests {
     fn checker_accepts_loosely_typed_values() {
         let read = |more: &str| serde_json::from_str(&format!("{{\"type\":\"HTTP\",{more}}}"));
         let http = |path: &str, expected_response_code| {
-            let (path, headers) = (path.to_owned(), String::new());
+            let path = path.to_owned();
+            let headers = String::new();
             Checker::Http { path, headers, expected_response_code }
         };
         for (more, expected) in [
@@ -218,7 +220,8 @@ mod tests {
         }
         let mysql: Checker =
             serde_json::from_str(r#"{"type":"MYSQL","user":"u","pwd":1,"cmd":null}"#).unwrap();
-        let (user, pwd) = (Some("u".to_owned()), Some("1".to_owned()));
+        let user = Some("u".to_owned());
+        let pwd = Some("1".to_owned());
         assert_eq!(mysql, Checker::Mysql { user, pwd, cmd: None });
     }
 

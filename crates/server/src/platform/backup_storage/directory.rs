@@ -32,7 +32,8 @@ impl DirectoryStorage {
     }
 
     pub(super) async fn list(&self, key: &str) -> Result<StorageListing, StorageFailure> {
-        let (root, path) = (self.root.clone(), self.root.join(key));
+        let root = self.root.clone();
+        let path = self.root.join(key);
         let listed = self.call(move || match list(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Ok(root.is_dir().then(StorageListing::default))
@@ -57,7 +58,8 @@ impl DirectoryStorage {
         source: &UploadSource,
     ) -> Result<(), StorageFailure> {
         let partial_key = format!("{key}{PARTIAL_SUFFIX}");
-        let (partial, path) = (self.root.join(&partial_key), self.root.join(key));
+        let partial = self.root.join(&partial_key);
+        let path = self.root.join(key);
         if let Err(failure) = self.write_verified(partial.clone(), source).await {
             if !matches!(failure, StorageFailure::Stalled(_)) {
                 // Ignore a failure: retention deletes partial files after the next backup.
@@ -75,7 +77,8 @@ impl DirectoryStorage {
     ) -> Result<(), StorageFailure> {
         let file = Arc::new(self.call(move || create(&path)).await?);
         for offset in (0..source.size_bytes).step_by(CHUNK_BYTES) {
-            let (file, chunk) = (Arc::clone(&file), source.read(offset, CHUNK_BYTES).await?);
+            let file = Arc::clone(&file);
+            let chunk = source.read(offset, CHUNK_BYTES).await?;
             let write_and_read_back = move || {
                 file.write_all_at(&chunk, offset)?;
                 failpoint::point("backup-chunk-written");

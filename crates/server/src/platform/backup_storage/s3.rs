@@ -104,7 +104,8 @@ impl S3Storage {
             let name = key.strip_prefix(&prefix)?;
             (!name.is_empty() && !name.contains('/')).then(|| name.to_owned())
         };
-        let (mut listing, mut token) = (StorageListing::default(), None::<String>);
+        let mut listing = StorageListing::default();
+        let mut token = None::<String>;
         for _ in 0..MAX_PAGES {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
             action.with_prefix(prefix.as_str());
@@ -145,7 +146,8 @@ impl S3Storage {
         // S3 rejects an upload that does not match this digest, and buckets with Object Lock
         // require it.
         let md5 = base64::encode(&source.md5().await?.0);
-        let (key, length) = (join_keys(&self.prefix, key), source.size_bytes.to_string());
+        let key = join_keys(&self.prefix, key);
+        let length = source.size_bytes.to_string();
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
         let mut headers = vec![("content-md5", md5.as_str())];
         headers.extend(self.upload_headers.iter().map(|(name, value)| (*name, value.as_str())));
@@ -157,7 +159,8 @@ impl S3Storage {
             HttpRequest { headers, ..request(Method::PUT, action.sign(SIGNATURE_LIFETIME)) };
 
         let progress = Arc::new(Notify::new());
-        let (source, notify) = (source.clone(), Arc::clone(&progress));
+        let source = source.clone();
+        let notify = Arc::clone(&progress);
         let chunks = stream::try_unfold(0, move |offset| {
             notify.notify_one();
             let source = source.clone();
@@ -186,7 +189,8 @@ impl S3Storage {
         key: &str,
         source: &UploadSource,
     ) -> Result<(), StorageFailure> {
-        let (mut response, mut offset) = (self.get(key).await?, 0);
+        let mut response = self.get(key).await?;
+        let mut offset = 0;
         let is_equal = loop {
             let Some(chunk) = self.limit_stall(response.next_chunk()).await? else {
                 break offset == source.size_bytes;

@@ -63,7 +63,8 @@ async fn send_tunnels_through_proxy_with_credentials() {
 
 #[tokio::test]
 async fn send_bypasses_proxy_for_plain_http() {
-    let ((server, port), (_reserved, proxy)) = (listen().await, closed_port());
+    let (server, port) = listen().await;
+    let (_reserved, proxy) = closed_port();
     let proxy = proxy.to_string();
     let client = client(&[("HTTP_PROXY", &proxy), ("HTTPS_PROXY", &proxy)]);
     for host in ["127.0.0.1", "localhost", "node.test"] {
@@ -85,7 +86,8 @@ async fn proxy_error_names_proxy_without_credentials() {
 
 #[tokio::test]
 async fn errors_distinguish_unsent_from_unknown_outcome() {
-    let (client, (_reserved, closed)) = (client(&[]), closed_port());
+    let client = client(&[]);
+    let (_reserved, closed) = closed_port();
     let rejection = client.send(post(&format!("http://{closed}/?token=t"))).await.unwrap_err();
     assert!(matches!(rejection, HttpError::Connect(_)) && rejection.is_unsent(), "{rejection}");
     assert!(!rejection.to_string().contains("token"), "{rejection}");
@@ -103,7 +105,8 @@ async fn errors_distinguish_unsent_from_unknown_outcome() {
 
 #[tokio::test]
 async fn send_reports_server_without_tls() {
-    let (client, (server, port)) = (client(&[]), listen().await);
+    let client = client(&[]);
+    let (server, port) = listen().await;
     let plain = async {
         let (mut stream, _) = server.accept().await.unwrap();
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
@@ -116,7 +119,8 @@ async fn send_reports_server_without_tls() {
 
 #[tokio::test]
 async fn response_is_not_redirected_and_body_is_limited() {
-    let (client, (server, port)) = (client(&[]), listen().await);
+    let client = client(&[]);
+    let (server, port) = listen().await;
     let redirect = "HTTP/1.1 307 \r\nLocation: /b\r\nConnection: close\r\n\
                     Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n";
     for (limit, expected) in [(4, Ok(Bytes::from("abcd"))), (3, Err(HttpError::TooLarge(3)))] {
@@ -133,7 +137,8 @@ async fn response_is_not_redirected_and_body_is_limited() {
 async fn request_fails_without_waiting_when_connection_has_just_closed() {
     // Repeat the test, because the request races with the task that notices the closed connection.
     for _ in 0..40 {
-        let (client, (server, port)) = (client(&[]), listen().await);
+        let client = client(&[]);
+        let (server, port) = listen().await;
         let url = format!("http://127.0.0.1:{port}/");
         let (response, (_, stream)) =
             tokio::join!(client.send(post(&url)), respond(&server, EMPTY));

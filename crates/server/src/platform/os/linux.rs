@@ -103,7 +103,8 @@ mod tests {
         assert_eq!(limit_with("0::/", &[("memory.max", "max")]), Some(8192));
         let nested = [("a/memory.max", "200"), ("a/b/memory.max", "300"), ("c/memory.max", "1")];
         assert_eq!(limit_with("0::/a/b", &nested), Some(200));
-        let (v1, file) = ("5:cpu:/x\n4:memory:/docker/abc\n0::/", "memory/memory.limit_in_bytes");
+        let v1 = "5:cpu:/x\n4:memory:/docker/abc\n0::/";
+        let file = "memory/memory.limit_in_bytes";
         assert_eq!(limit_with(v1, &[(file, "400")]), Some(400));
         assert_eq!(limit_with(v1, &[(file, "9223372036854771712")]), Some(8192));
     }

@@ -156,7 +156,8 @@ mod tests {
             expiry.record("issuer_ca_file", &[fixture(name)]);
             expiry.earliest.lock()["issuer_ca_file"].expires_at
         };
-        let (new, old) = (expiry_of("ca.pem"), expiry_of("ended-ca.pem"));
+        let new = expiry_of("ca.pem");
+        let old = expiry_of("ended-ca.pem");
         assert!(old < new);
         expiry.record("issuer_ca_file", &[fixture("ended-ca.pem"), fixture("ca.pem")]);
         assert_eq!(expiry.earliest.lock()["issuer_ca_file"].expires_at, new);

@@ -273,7 +273,8 @@ impl TlsFiles {
     pub(crate) fn certificates_by_setting(
         &self,
     ) -> [(&'static str, Vec<CertificateDer<'static>>); 2] {
-        let (names, own) = (self.names, self.chain().unwrap_or_default());
+        let names = self.names;
+        let own = self.chain().unwrap_or_default();
         [(names.certificate, own), (names.authorities, self.authorities().unwrap_or_default())]
     }
 

@@ -94,7 +94,8 @@ mod tests {
 
     #[tokio::test]
     async fn newest_handshake_runs_first_under_overload() {
-        let (queue, order) = (HandshakeQueue::new(1), &Mutex::new(Vec::new()));
+        let queue = HandshakeQueue::new(1);
+        let order = &Mutex::new(Vec::new());
         join_all((0..4).map(|number| queue.run(move || async move { order.lock().push(number) })))
             .await;
         assert_eq!(*order.lock(), [0, 3, 2, 1]);

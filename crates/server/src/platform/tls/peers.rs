@@ -24,7 +24,8 @@ impl PeerTls {
     /// A file is unreadable or invalid.
     pub(crate) fn new(files: TlsPaths, is_required: bool) -> Result<Self, TlsFileError> {
         let content = files.read()?;
-        let (own, authorities) = (content.certified_key()?, content.authorities()?);
+        let own = content.certified_key()?;
+        let authorities = content.authorities()?;
         let certificates = Certificates::new(own.clone(), &authorities, is_required)
             .map_err(|error| explain_rejection(&error, &own.cert, &authorities))?;
         Ok(Self { files, certificates })
@@ -34,7 +35,8 @@ impl PeerTls {
     pub(crate) async fn reload_on_change(self, expiry: Arc<ExpiryMonitor>) {
         let Self { files, certificates } = self;
         let install = |content: &TlsFiles| {
-            let (own, authorities) = (content.certified_key()?, content.authorities()?);
+            let own = content.certified_key()?;
+            let authorities = content.authorities()?;
             let renewed = certificates.renew(own.clone(), &authorities);
             renewed.map_err(|error| explain_rejection(&error, &own.cert, &authorities))
         };

@@ -66,7 +66,8 @@ fn blocks(bytes: &[u8]) -> Result<Vec<PemBlock>, PemError> {
         if starts_line {
             let lines: Vec<_> = piece.split(['\r', '\n']).map(str::trim).collect();
             let label = piece.chars().take_while(|it| it.is_ascii_alphanumeric() || *it == ' ');
-            let (label, text) = (label.take(40).collect(), format!("{BEGIN}{}", lines.join("\n")));
+            let label = label.take(40).collect();
+            let text = format!("{BEGIN}{}", lines.join("\n"));
             blocks.push(PemBlock { label, text });
         }
     }

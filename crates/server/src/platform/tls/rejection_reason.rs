@@ -262,7 +262,8 @@ pub(super) fn outside_validity(
     now: UnixTime,
 ) -> Option<CertificateRejection> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    let (validity, subject) = (certificate.validity(), subject(certificate));
+    let validity = certificate.validity();
+    let subject = subject(certificate);
     if now > validity.not_after.timestamp() {
         Some(CertificateRejection::Expired { subject, time: validity.not_after })
     } else if now < validity.not_before.timestamp() {

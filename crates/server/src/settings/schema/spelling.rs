@@ -7,8 +7,10 @@ pub(super) fn is_similar(written: &str, key: &str) -> bool {
         let characters = text.chars().filter(|character| !"-_.".contains(*character));
         characters.map(|character| character.to_ascii_lowercase()).collect::<Vec<char>>()
     };
-    let (written, key) = (characters(written), characters(key));
-    let (shorter, longer) = (written.len().min(key.len()), written.len().max(key.len()));
+    let written = characters(written);
+    let key = characters(key);
+    let shorter = written.len().min(key.len());
+    let longer = written.len().max(key.len());
     let alike = |pair: &(&char, &char)| pair.0 == pair.1;
     let start = written.iter().zip(&key).take_while(alike).count();
     let end = written.iter().rev().zip(key.iter().rev()).take_while(alike).count();

@@ -12,7 +12,8 @@ fn certificates_are_accepted_in_common_file_formats() {
         std::fs::write(&path, content).unwrap();
         path.to_str().unwrap().to_owned()
     };
-    let (certificate, key) = (fixture("server.pem"), fixture("server.key"));
+    let certificate = fixture("server.pem");
+    let key = fixture("server.key");
     let tls = |certificate: &str, key: &str| {
         let flags = [("tls-certificate-file", certificate), ("tls-key-file", key)];
         settings(&flags).map(|config| config.tls.is_some()).map_err(|SettingsErrors(lines)| lines)

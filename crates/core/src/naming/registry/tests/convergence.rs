@@ -15,7 +15,8 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (node, port) = (0..3usize, 80..84u16);
+    let node = 0..3usize;
+    let port = 80..84u16;
     prop_oneof![
         4 => (node.clone(), port.clone()).prop_map(|(node, port)| Step::Register(node, port)),
         2 => (node.clone(), port.clone()).prop_map(|(node, port)| Step::Deregister(node, port)),

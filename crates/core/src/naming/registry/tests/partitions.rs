@@ -28,12 +28,14 @@ async fn protection_counts_all_unreachable_nodes_together() {
 async fn newer_copy_from_old_cache_file_keeps_grace_period() {
     let cluster = TestCluster::new(2);
     let [owner, restarted] = &cluster.nodes[..] else { unreachable!() };
-    let (saved, restart) = (cluster.now, cluster.now + ORPHAN_POLICY.grace * 2);
+    let saved = cluster.now;
+    let restart = cluster.now + ORPHAN_POLICY.grace * 2;
     for (port, since) in [(80, restart), (81, saved)] {
         cluster.register(0, "s", port);
         restarted.restore_orphaned(owner.delta_since(owner.local_set(), 0).unwrap(), since);
     }
-    let (end, second) = (restart + ORPHAN_POLICY.grace, Duration::from_secs(1));
+    let end = restart + ORPHAN_POLICY.grace;
+    let second = Duration::from_secs(1);
     restarted.sweep_orphans(end - second, &ORPHAN_POLICY, &NoFaults);
     assert_eq!(cluster.visible_ports(1, "s"), [80, 81]);
     restarted.sweep_orphans(end + second, &ORPHAN_POLICY, &NoFaults);

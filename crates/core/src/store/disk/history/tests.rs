@@ -177,7 +177,8 @@ proptest! {
         // `states[i]` lists the live entry IDs after log index `i`. `durable` is the earliest index
         // that sled can recover to.
         let mut states: Vec<Vec<u64>> = vec![Vec::new()];
-        let (mut durable, mut next) = (0, 0);
+        let mut durable = 0;
+        let mut next = 0;
         for step in steps {
             let mut now = states.last().unwrap().clone();
             let index = states.len() as u64;

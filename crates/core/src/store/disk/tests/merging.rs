@@ -93,7 +93,8 @@ fn crash_between_batches_of_a_diff_is_detected() {
 #[test]
 fn small_changes_fill_a_batch_only_if_their_keys_differ() {
     for (keys, is_full) in [(100, false), (2100, true)] {
-        let (mut source, mut pending) = (BatchSource::default(), MergedBatch::default());
+        let mut source = BatchSource::default();
+        let mut pending = MergedBatch::default();
         for number in 0..2100 {
             let changes = source.step(publish(number % keys, noise(number.into(), 8))).changes;
             changes.into_iter().for_each(|change| pending.put(change));

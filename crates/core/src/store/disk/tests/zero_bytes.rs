@@ -48,7 +48,8 @@ async fn store_with_unescaped_key_is_rebuilt_once() {
     drop(tree);
     let (mut staged, mut totals) = Default::default();
     for change in &batch.changes {
-        let (mut key, row) = (rows::key_for_change(change), rows::encode_change(change));
+        let mut key = rows::key_for_change(change);
+        let row = rows::encode_change(change);
         key.iter_mut().filter(|byte| **byte == 0xff).for_each(|byte| *byte = 0);
         put_inline(&mut staged, &mut totals, &key, &row.unwrap());
     }

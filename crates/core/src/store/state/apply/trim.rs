@@ -56,7 +56,8 @@ impl State {
 
     /// Returns the IDs of up to `limit` of the oldest entries written before `date`.
     fn written_before(&self, date: LogTime, limit: usize) -> Vec<u64> {
-        let (mut old, mut confirmed) = (Vec::new(), 0);
+        let mut old = Vec::new();
+        let mut confirmed = 0;
         for record in self.history_index.all().take(MAX_TRIMMED as usize) {
             // An entry dated in the future was written under a wrong clock, so its age is unknown.
             // Remove it only if a later entry is old enough.

@@ -96,7 +96,8 @@ impl NamespaceLosses {
 
     pub(in crate::store::state) fn from_wire(losses: Vec<proto::HistoryLoss>) -> Self {
         let from_wire = |wire: proto::HistoryLoss| {
-            let (revision, time) = (Revision(wire.floor_revision), LogTime(wire.floor_time_ms));
+            let revision = Revision(wire.floor_revision);
+            let time = LogTime(wire.floor_time_ms);
             let loss = HistoryLoss {
                 floor: HistoryFloor { id: wire.floor_id, revision, time },
                 removed_id: wire.removed_id,

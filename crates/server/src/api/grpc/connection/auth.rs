@@ -147,7 +147,8 @@ impl Connection {
                 auth.permissions_version = None;
                 return None;
             }
-            (auth.caller, auth.expires_at) = (caller.clone(), Some(caller.expires_at()));
+            auth.caller = caller.clone();
+            auth.expires_at = Some(caller.expires_at());
             if auth.revoked.iter().any(|revoked| revoked.is_allowed(&caller)) {
                 self.force_reconnect();
                 return None;

@@ -16,7 +16,8 @@ impl Connection {
 
     pub(in crate::api::grpc) fn identity(&self) -> ClientIdentity {
         let sdk = self.setup().map_or("", |it| &it.version);
-        let (application, caller) = (self.application().unwrap_or_default(), self.caller());
+        let application = self.application().unwrap_or_default();
+        let caller = self.caller();
         ClientIdentity::new(&self.reported_address(), application, caller.identity().0, sdk)
     }
 

@@ -19,7 +19,9 @@ fn client(start: u32, retry_after: Option<u32>) -> ModelClient {
 }
 
 fn run(staleness: Staleness, clients: &mut [ModelClient], duration: u32) {
-    let (mut failover, start, mut number) = (GrpcFailover::default(), Instant::now(), 0);
+    let mut failover = GrpcFailover::default();
+    let start = Instant::now();
+    let mut number = 0;
     for time in 0..duration {
         let now = start + Duration::from_millis(100) * time;
         for client in clients.iter_mut().filter(|it| it.next_attempt == Some(time)) {

@@ -73,7 +73,8 @@ impl Decoder {
                     let name = self.literal_name(&mut block, 6)?;
                     let value = read_string(&mut block)?;
                     field(&name, &value);
-                    let (text, name_bytes) = ([&*name, &*value].concat().into(), name.len());
+                    let text = [&*name, &*value].concat().into();
+                    let name_bytes = name.len();
                     self.insert(IndexedField { text, name_bytes });
                 }
                 2 => return Err(MalformedHeaders),
@@ -312,7 +313,8 @@ mod tests {
     #[test]
     fn literal_fields_round_trip() {
         for length in [0, 1, 126, 127, 128, 254, 255, 3000, 16_000] {
-            let (mut block, value) = (Vec::new(), "v".repeat(length));
+            let mut block = Vec::new();
+            let value = "v".repeat(length);
             write(&mut block, "name", &value);
             let mut seen = false;
             let read = Decoder::new().read(&block, |name, read| {

@@ -10,7 +10,8 @@ type Fields = Vec<(Vec<u8>, Vec<u8>)>;
 /// Decodes the header blocks of one connection with both decoders, and panics unless they return
 /// the same fields and reject the same block. Returns the number of accepted blocks.
 pub(crate) fn compare(blocks: &[Vec<u8>]) -> usize {
-    let (mut ours, mut reference) = (Decoder::new(), loona_hpack::Decoder::new());
+    let mut ours = Decoder::new();
+    let mut reference = loona_hpack::Decoder::new();
     reference.set_max_allowed_table_size(4096);
     let accepted = blocks.iter().take_while(|block| {
         let mut fields = Fields::new();
@@ -25,7 +26,8 @@ pub(crate) fn compare(blocks: &[Vec<u8>]) -> usize {
 /// Passes one field at a time to the reference. Given a whole block, it would accept a table size
 /// update between two fields, which RFC 7541 §4.2 forbids.
 fn decode_with_reference(reference: &mut loona_hpack::Decoder<'_>, block: &[u8]) -> Option<Fields> {
-    let (mut fields, mut start) = (Fields::new(), 0);
+    let mut fields = Fields::new();
+    let mut start = 0;
     for end in 1..=block.len() {
         match reference.decode(block.get(start..end)?) {
             Ok(field) => fields.extend(field),
@@ -90,7 +92,8 @@ mod tests {
 
     #[test]
     fn generated_blocks_match_reference() {
-        let (accepted, rejected) = (Cell::new(0), Cell::new(0));
+        let accepted = Cell::new(0);
+        let rejected = Cell::new(0);
         let result = TestRunner::deterministic().run(&vec(block(), 8), |blocks| {
             let count = compare(&blocks);
             accepted.set(accepted.get() + count);

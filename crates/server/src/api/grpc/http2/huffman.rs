@@ -67,13 +67,16 @@ impl CodePosition {
     const START: Self = Self { length: 0, code: 0, first: 0, shorter: 0 };
 
     fn step(self, bit: u32) -> Option<CodeStep> {
-        let (length, code, first) = (self.length + 1, self.code << 1 | bit, self.first << 1);
+        let length = self.length + 1;
+        let code = self.code << 1 | bit;
+        let first = self.first << 1;
         let count = *COUNTS.get(length)?;
         if code < first + count {
             let at = usize::try_from(self.shorter + (code - first)).ok()?;
             return SYMBOLS.get(at).copied().map(CodeStep::Symbol);
         }
-        let (first, shorter) = (first + count, self.shorter + count);
+        let first = first + count;
+        let shorter = self.shorter + count;
         Some(CodeStep::Within(Self { length, code, first, shorter }))
     }
 }

@@ -68,7 +68,8 @@ mod tests {
     fn pieces_form_one_message() {
         let message = || Message::from_pieces(["ab", "", "cde", "f"].map(Bytes::from));
         assert_eq!((message().len(), &*message().into_bytes()), (6, &b"abcdef"[..]));
-        let (mut message, mut taken) = (message(), Vec::new());
+        let mut message = message();
+        let mut taken = Vec::new();
         assert_eq!(message.take(0), "");
         while !message.is_empty() {
             taken.push(message.take(2));

@@ -26,7 +26,8 @@ fn window_update(stream: u32, bytes: u32) -> Vec<u8> {
 
 /// Feeds bytes to the server and describes the resulting events.
 fn feed(http2: &mut Http2, bytes: &[u8]) -> Result<Vec<String>, ErrorCode> {
-    let (mut input, mut events) = (bytes, Vec::new());
+    let mut input = bytes;
+    let mut events = Vec::new();
     while let Some(event) = http2.receive(&mut input)? {
         events.push(match event {
             Event::Opened { stream, headers: head, end_stream: is_over } => {
@@ -45,7 +46,8 @@ fn feed(http2: &mut Http2, bytes: &[u8]) -> Result<Vec<String>, ErrorCode> {
 /// Returns the type, flags, stream and length of each frame that the server writes.
 fn written(http2: &mut Http2) -> Vec<(u8, u8, u32, usize)> {
     http2.advance();
-    let (out, mut frames) = (std::mem::take(&mut http2.out), Vec::new());
+    let out = std::mem::take(&mut http2.out);
+    let mut frames = Vec::new();
     let mut rest = &out[..];
     while let Some((&[_, high, low, kind, flags, _, b, c, d], payload)) =
         rest.split_first_chunk::<9>()
@@ -164,7 +166,8 @@ fn receive_window_is_replenished() {
     let mut http2 = connected();
     feed(&mut http2, &frame(kind::HEADERS, flag::END_HEADERS, 1, REQUEST_HEADERS)).unwrap();
     let data = frame(kind::DATA, 0, 1, &[0; MAX_PAYLOAD]);
-    let (mut stream, mut connection) = (0, 0);
+    let mut stream = 0;
+    let mut connection = 0;
     for _ in 0..1000 {
         feed(&mut http2, &data).unwrap();
         stream += written(&mut http2).iter().filter(|it| (it.0, it.2) == (8, 1)).count();
@@ -378,7 +381,9 @@ fn streams_beyond_limits_are_reset() {
 
 /// Feeds bytes in chunks of the given size, and returns the events and any error.
 fn feed_in_chunks(bytes: &[u8], piece: usize) -> (Vec<String>, Option<ErrorCode>) {
-    let (mut http2, mut events, mut rest) = (connected(), Vec::new(), Vec::new());
+    let mut http2 = connected();
+    let mut events = Vec::new();
+    let mut rest = Vec::new();
     for piece in bytes.chunks(piece) {
         rest.extend_from_slice(piece);
         let mut input = &rest[..];

@@ -190,7 +190,8 @@ impl FuzzySync {
             self.schedule_retry(now);
             return false;
         }
-        (self.stage, self.attempts) = (SyncStage::Ready, 0);
+        self.stage = SyncStage::Ready;
+        self.attempts = 0;
         if let Some(push) = self.in_flight.take() {
             apply_changes(&mut self.known, push.keys());
         }

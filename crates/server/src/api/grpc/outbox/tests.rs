@@ -20,7 +20,8 @@ impl super::PushSource for StubSource {
 }
 
 fn key(name: &str) -> GroupKey {
-    let (group, data_id) = (Group::parse("G").unwrap(), DataId::parse(name).unwrap());
+    let group = Group::parse("G").unwrap();
+    let data_id = DataId::parse(name).unwrap();
     GroupKey::new(&NamespaceId::public(), &group, &data_id)
 }
 
@@ -32,7 +33,8 @@ fn body(message: Option<Message>) -> String {
 
 #[test]
 fn key_is_pushed_once_and_again_after_new_change() {
-    let (mut outbox, now) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let now = Instant::now();
     outbox.changed(&key("a"), TENANT_ABSENT);
     outbox.changed(&key("a"), TENANT_ABSENT);
     outbox.changed(&key("b"), TENANT_NAMED);
@@ -59,12 +61,14 @@ fn client_that_acknowledges_without_acting_is_renotified() {
     let mut outbox = Outbox { drops_notifications: true, ..Outbox::default() };
     let mut now = Instant::now();
     let sent = |outbox: &mut Outbox, now: &mut Instant, seconds| {
-        let (mut count, mut id) = (0, 100);
+        let mut count = 0;
+        let mut id = 100;
         for _ in 0..seconds {
             while outbox.next(*now, "", &StubSource, || id).is_some() {
                 outbox.acknowledged(id, true, *now);
                 assert_eq!((outbox.len(), outbox.is_pending(&key("a"))), (0, false));
-                (count, id) = (count + 1, id + 1);
+                count += 1;
+                id += 1;
             }
             *now += Duration::from_secs(1);
             outbox.renotify(*now);
@@ -90,11 +94,12 @@ fn client_that_acknowledges_without_acting_is_renotified() {
 #[test]
 fn late_acknowledgment_ends_retries_unless_the_client_drops_notifications() {
     for drops_notifications in [false, true] {
-        let (mut outbox, start) =
-            (Outbox { drops_notifications, ..Outbox::default() }, Instant::now());
+        let mut outbox = Outbox { drops_notifications, ..Outbox::default() };
+        let start = Instant::now();
         outbox.changed(&key("a"), TENANT_ABSENT);
         assert!(outbox.next(start, "", &StubSource, || 1).is_some());
-        let (late, retry) = (start + ACK_TIMEOUT, start + ACK_TIMEOUT + RETRY_STEP);
+        let late = start + ACK_TIMEOUT;
+        let retry = start + ACK_TIMEOUT + RETRY_STEP;
         outbox.check_timeouts(late, late, "", || 2);
         outbox.acknowledged(1, true, late);
         outbox.check_timeouts(retry, retry, "", || 3);
@@ -104,7 +109,8 @@ fn late_acknowledgment_ends_retries_unless_the_client_drops_notifications() {
 
 #[test]
 fn unacknowledged_push_is_retried_until_connection_closes() {
-    let (mut outbox, start) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let start = Instant::now();
     outbox.changed(&key("a"), TENANT_ABSENT);
     let mut now = start;
     let mut sent = 0;
@@ -123,7 +129,8 @@ fn unacknowledged_push_is_retried_until_connection_closes() {
 
 #[test]
 fn new_change_resets_attempts() {
-    let (mut outbox, mut now) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let mut now = Instant::now();
     for second in 0..4000 {
         if second % 60 == 0 {
             outbox.changed(&key("a"), TENANT_ABSENT);
@@ -157,7 +164,8 @@ fn serial_client_gets_one_push_at_a_time() {
 
 #[test]
 fn idle_client_gets_liveness_check() {
-    let (mut outbox, start) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let start = Instant::now();
     let at = |seconds| start + Duration::from_secs(seconds);
     assert_eq!(outbox.check_timeouts(at(19), start, "", || 7).0, ConnectionHealth::Healthy);
     assert!(outbox.next(at(19), "", &StubSource, || 0).is_none());
@@ -176,7 +184,8 @@ fn idle_client_gets_liveness_check() {
 #[test]
 fn late_acknowledgment_does_not_cover_newer_change() {
     for changes in [false, true] {
-        let (mut outbox, now) = (Outbox::default(), Instant::now());
+        let mut outbox = Outbox::default();
+        let now = Instant::now();
         let later = |seconds| now + Duration::from_secs(seconds);
         outbox.changed(&key("a"), TENANT_ABSENT);
         assert!(outbox.next(now, "", &StubSource, || 1).is_some());
@@ -198,7 +207,8 @@ fn late_acknowledgment_does_not_cover_newer_change() {
 
 #[test]
 fn acknowledgment_applies_to_one_push() {
-    let (mut outbox, now) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let now = Instant::now();
     let later = |seconds| now + Duration::from_secs(seconds);
     outbox.changed(&key("a"), TENANT_ABSENT);
     assert!(outbox.next(now, "", &StubSource, || 1).is_some());
@@ -232,7 +242,8 @@ impl super::PushSource for LargeSource {
 
 #[test]
 fn large_list_is_overtaken_and_sent_once_with_latest_content() {
-    let (mut outbox, now) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let now = Instant::now();
     let service = ServiceKey::new("public", "G", "large").unwrap();
     outbox.service_changed(&service);
     outbox.changed(&key("a"), TENANT_ABSENT);
@@ -249,7 +260,8 @@ fn large_list_is_overtaken_and_sent_once_with_latest_content() {
 
 #[test]
 fn large_list_is_dropped_after_unsubscribe() {
-    let (mut outbox, now) = (Outbox::default(), Instant::now());
+    let mut outbox = Outbox::default();
+    let now = Instant::now();
     outbox.service_changed(&ServiceKey::new("public", "G", "large").unwrap());
     assert!(outbox.next(now, "", &LargeSource(Some("v1")), || 1).is_none());
     assert_eq!(outbox.len(), 1);

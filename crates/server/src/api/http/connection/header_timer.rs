@@ -52,7 +52,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn every_request_gets_the_full_timeout() {
-        let (timer, timeout) = (HeaderTimer::new(), Duration::from_secs(10));
+        let timer = HeaderTimer::new();
+        let timeout = Duration::from_secs(10);
         // A long poll outlasts the timeout of its own headers.
         for response_seconds in [1, 30] {
             drop(timer.sleep(timeout));

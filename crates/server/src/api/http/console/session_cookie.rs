@@ -69,7 +69,8 @@ pub(crate) struct SessionCookie<'a> {
 impl<'a> SessionCookie<'a> {
     pub(crate) fn new(app: &'a App, console: &ConsoleRequest, request: &'a HeaderMap) -> Self {
         let scope = short_hash(&format!("{} {}", cluster_tag(app), console.prefix));
-        let (name, path) = (format!("quorate-{scope}"), format!("{}/", console.prefix));
+        let name = format!("quorate-{scope}");
+        let path = format!("{}/", console.prefix);
         Self { app, request, name, path }
     }
 

@@ -76,7 +76,8 @@ impl AuditGuard {
         client.is_audited.then(|| {
             let actor = client_address::actor(app, client, request.headers());
             let action = format!("{} {}", request.method(), request.uri().path());
-            let (resource, outcome) = (String::new(), Outcome::Unfinished);
+            let resource = String::new();
+            let outcome = Outcome::Unfinished;
             let event = Some(AuditEvent { actor, action, resource, outcome });
             Self { event, audit: Arc::clone(&app.audit) }
         })

@@ -219,7 +219,8 @@ where
     }
     let (parts, body) = request.into_parts();
     let buffered = body::read_unauthenticated(app, body, parts.uri.path()).await?;
-    let (bytes, permit) = (buffered.bytes.clone(), buffered.into_permit());
+    let bytes = buffered.bytes.clone();
+    let permit = buffered.into_permit();
     let request = Request::from_parts(parts, RequestBody::Buffered(Full::new(bytes.clone())));
     let headers = request.headers();
     let caller = if let Some(credentials) = credentials::signature(request.headers()) {
@@ -250,7 +251,8 @@ where
 
 /// Returns the credentials of a request with a form body.
 fn form_credentials<B>(request: &Request<B>, bytes: &[u8]) -> Credentials<'static> {
-    let (headers, query) = (request.headers(), request.uri().query().unwrap_or_default());
+    let headers = request.headers();
+    let query = request.uri().query().unwrap_or_default();
     let params = FormParams::parse(query, body::form(headers, bytes)).ok();
     let credentials = params.as_ref().map(|params| credentials::from_form(headers, params));
     credentials.map_or(Credentials::None, Credentials::into_owned)

@@ -55,8 +55,8 @@ pub(super) fn needs_rewrite<B>(context: &str, request: &Request<B>) -> bool {
 
 /// Rewrites the request's path to the form that the route table uses.
 pub(super) fn rewrite_request<B>(context: &str, request: &mut Request<B>) {
-    let (path, is_console) =
-        (request.uri().path(), find_header(request.headers(), &CONSOLE).is_some());
+    let path = request.uri().path();
+    let is_console = find_header(request.headers(), &CONSOLE).is_some();
     let from_console = if is_console { path_prefix::api_path(context, path) } else { None };
     let is_proxied = from_console
         .as_deref()
@@ -90,7 +90,8 @@ pub(super) fn restore_path(response: Response, inner: &str, requested: &str) -> 
         let text = serde_json::to_string(path.trim_start_matches('/')).unwrap_or_default();
         text.trim_matches('"').to_owned()
     };
-    let (inner, requested) = (written(inner), written(requested));
+    let inner = written(inner);
+    let requested = written(requested);
     response.map(|body| {
         let page = String::from_utf8_lossy(&body_bytes(body)).replace(&inner, &requested);
         Full::new(page.into())

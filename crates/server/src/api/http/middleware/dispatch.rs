@@ -145,7 +145,8 @@ where
 
 /// Handles the routes that read no body and never wait.
 fn serve_immediate(app: &App, client: &Client, route: HandlerId, parts: &Parts) -> Response {
-    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
+    let path = parts.uri.path();
+    let query = parts.uri.query().unwrap_or_default();
     match route {
         HandlerId::Readiness(form) => health::readiness(app, form, query),
         HandlerId::Liveness(form) => health::liveness(form),

@@ -105,7 +105,8 @@ async fn redirect_if_denied(future: ResponseFuture) -> Response {
 /// Finds the route of a request. The console's pages are also served below any path prefix.
 #[inline]
 fn find_route<B>(request: &Request<B>) -> &'static RouteSpec {
-    let (method, uri) = (request.method(), request.uri());
+    let method = request.method();
+    let uri = request.uri();
     let spec = routes::find(method, uri.path(), uri.query());
     if spec.route != HandlerId::Unknown {
         spec

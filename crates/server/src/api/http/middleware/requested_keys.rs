@@ -9,7 +9,8 @@ use crate::codec::form::FormParams;
 
 /// Returns the configs or the service that the query and the form name.
 pub(super) fn find(parts: &Parts, form: &[u8]) -> Vec<RequestedKey> {
-    let (query, form) = (parts.uri.query().unwrap_or_default(), body::form(&parts.headers, form));
+    let query = parts.uri.query().unwrap_or_default();
+    let form = body::form(&parts.headers, form);
     let Ok(params) = FormParams::parse(query, form) else { return Vec::new() };
     let first = |names: &[&str]| names.iter().find_map(|name| params.first(name).ok().flatten());
     if let Some(text) = first(&["Listening-Configs"]) {

@@ -55,7 +55,8 @@ impl ResponseFuture {
             ResponseState::Pending(_) => {
                 // Copy only the path. Cloning the URI would keep the whole read buffer alive while
                 // a long poll waits.
-                let (app, path) = (app.clone(), uri.path().to_owned());
+                let app = app.clone();
+                let path = uri.path().to_owned();
                 if let ResponseState::Pending(future) =
                     mem::replace(&mut self.0, ResponseState::Ready(None))
                 {

@@ -74,8 +74,10 @@ fn registration_type(request: &AiRequest) -> Result<Option<RegistrationType>, Ap
 }
 
 async fn list(request: &AiRequest) -> Result<Response, ApiError> {
-    let (app, caller) = (&request.app, request.client.caller.clone());
-    let (namespace, filter) = (request.namespace()?, request.name_filter("agentName")?);
+    let app = &request.app;
+    let caller = request.client.caller.clone();
+    let namespace = request.namespace()?;
+    let filter = request.name_filter("agentName")?;
     let page = request.page()?;
     let response = app.scan_blocking(&app.searches, move |app, cancellation| {
         let page = query::list(&app.node, &caller, &namespace, &filter, &page, cancellation)?;
@@ -85,8 +87,10 @@ async fn list(request: &AiRequest) -> Result<Response, ApiError> {
 }
 
 async fn get(request: &AiRequest) -> Result<Response, ApiError> {
-    let (app, name) = (&request.app, readable_name(request)?);
-    let (version, client) = (optional(request, "version")?, request.client.address.to_string());
+    let app = &request.app;
+    let name = readable_name(request)?;
+    let version = optional(request, "version")?;
+    let client = request.client.address.to_string();
     let query = CardQuery {
         version: version.as_deref(),
         registration_type: registration_type(request)?,
@@ -122,7 +126,8 @@ async fn publish(request: &AiRequest, mode: AgentReleaseMode) -> Result<Response
 }
 
 async fn remove(request: &AiRequest) -> Result<Response, ApiError> {
-    let (name, version) = (requested_name(request)?, request.text("version")?);
+    let name = requested_name(request)?;
+    let version = request.text("version")?;
     request.audit(&name, version.as_deref());
     let name = request.client.caller.authorize(name)?;
     if version.as_deref() == Some(PYTHON_NONE) {

@@ -36,7 +36,8 @@ const VERSION_EXISTS: ResultCode = ResultCode(50002, "MCP server version has exi
 
 impl From<AiError> for ApiError {
     fn from(error: AiError) -> Self {
-        let (status, text) = (error.status(), error.to_string());
+        let status = error.status();
+        let text = error.to_string();
         let render = |code| Self::Status(status, code, text).render(ApiVersion::Admin);
         let response = match error {
             AiError::Denied(denied) => return denied.into(),
@@ -229,7 +230,8 @@ impl AiRequest {
     pub(crate) fn audit(&self, name: &AiName, version: Option<&str>) {
         self.audit_subject.get_or_init(|| {
             let version = version.map(|it| format!(" version={}", shortened(it)));
-            let (namespace, name) = (name.namespace(), shortened(name.name()));
+            let namespace = name.namespace();
+            let name = shortened(name.name());
             let version = version.unwrap_or_default();
             AuditSubject::from_text(format!("namespaceId={namespace} name={name}{version}"))
         });

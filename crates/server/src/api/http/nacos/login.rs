@@ -202,7 +202,8 @@ pub(in crate::api::http) fn audit_login(
         AuthState::Off | AuthState::Observing => Outcome::Observed,
         AuthState::Pending | AuthState::Enforcing => Outcome::Refused,
     };
-    let (action, resource) = ("login".to_owned(), name.to_owned());
+    let action = "login".to_owned();
+    let resource = name.to_owned();
     app.audit.record(AuditEvent { actor, action, resource, outcome });
 }
 

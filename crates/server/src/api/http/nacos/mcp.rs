@@ -65,7 +65,8 @@ fn authorized_name<A: ActionMarker>(
     request: &AiRequest,
     id: Option<&str>,
 ) -> Result<Allowed<A, AiName>, ApiError> {
-    let (caller, namespace) = (&request.client.caller, request.namespace()?);
+    let caller = &request.client.caller;
+    let namespace = request.namespace()?;
     if let Some(id) = id {
         return Ok(query::authorize_id(&request.app.ai, caller, &namespace, id)?);
     }
@@ -83,8 +84,10 @@ struct McpListBody {
 }
 
 async fn list(request: &AiRequest) -> Result<Response, ApiError> {
-    let (app, caller) = (&request.app, request.client.caller.clone());
-    let (namespace, filter) = (request.namespace()?, request.name_filter("mcpName")?);
+    let app = &request.app;
+    let caller = request.client.caller.clone();
+    let namespace = request.namespace()?;
+    let filter = request.name_filter("mcpName")?;
     let page = request.page()?;
     // Clients depend on this list, so config searches must not block it.
     let response = app.scan_blocking(&app.service_lists, move |app, _| {
@@ -99,7 +102,8 @@ async fn list(request: &AiRequest) -> Result<Response, ApiError> {
 
 async fn get(request: &AiRequest) -> Result<Response, ApiError> {
     let app = &request.app;
-    let (id, version) = (optional(request, "mcpId")?, optional(request, "version")?);
+    let id = optional(request, "mcpId")?;
+    let version = optional(request, "version")?;
     let name = authorized_name(request, id.as_deref())?;
     app.naming.wait_for_sync(app.deadline()).await;
     let detail = query::get_by_id(&app.ai, &name, id.as_deref(), version.as_deref())?;
@@ -130,7 +134,8 @@ async fn update(request: &AiRequest) -> Result<Response, ApiError> {
 /// Writes a version and returns the server's ID. A name in the specification takes precedence over
 /// `mcpName`.
 async fn publish(request: &AiRequest, mode: SaveMode) -> Result<AiWritten<String>, ApiError> {
-    let (app, caller) = (&request.app, &request.client.caller);
+    let app = &request.app;
+    let caller = &request.client.caller;
     let json = |name: &str| -> Result<Option<Bytes>, ApiError> {
         Ok(optional(request, name)?.filter(|json| json.trim() != "null").map(Bytes::from))
     };
@@ -144,7 +149,8 @@ async fn publish(request: &AiRequest, mode: SaveMode) -> Result<AiWritten<String
     };
     let specification = sent.parse().await?;
     request.audit(&specification.name, Some(&specification.version));
-    let (name, source) = (caller.authorize(specification.name.clone())?, request.write_source()?);
+    let name = caller.authorize(specification.name.clone())?;
+    let source = request.write_source()?;
     let path = request.policy_path(&name)?;
     let write =
         AiWrite { name: &name, caller, source: &source, path: &path, deadline: app.deadline() };
@@ -152,13 +158,16 @@ async fn publish(request: &AiRequest, mode: SaveMode) -> Result<AiWritten<String
 }
 
 async fn remove(request: &AiRequest) -> Result<Response, ApiError> {
-    let (app, deadline) = (&request.app, request.app.deadline());
-    let (id, version) = (optional(request, "mcpId")?, optional(request, "version")?);
+    let app = &request.app;
+    let deadline = request.app.deadline();
+    let id = optional(request, "mcpId")?;
+    let version = optional(request, "version")?;
     if id.is_some() {
         // The server may have just been created through another node.
         await_consistency(&app.node, Consistency::Linearizable, deadline).await?;
     }
-    let (name, source) = (authorized_name(request, id.as_deref())?, request.write_source()?);
+    let name = authorized_name(request, id.as_deref())?;
+    let source = request.write_source()?;
     request.audit(&name, version.as_deref());
     let path = request.policy_path(&name)?;
     let write = AiWrite {

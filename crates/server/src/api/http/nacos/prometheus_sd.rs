@@ -76,7 +76,8 @@ pub(in crate::api::http) async fn handle(app: App, caller: Caller, path: String)
     };
     let (namespace, service) =
         parse_filter(path.strip_suffix('/').unwrap_or(&path)).unwrap_or_default();
-    let (namespace, service) = (namespace.map(decoded), service.map(decoded));
+    let namespace = namespace.map(decoded);
+    let service = service.map(decoded);
     let listed = app.scan_blocking(&app.service_lists, move |app, cancellation| {
         let mut keys = services::all(&app.node, &caller, namespace.as_deref(), cancellation);
         keys.retain(|key| service.as_ref().is_none_or(|name| key.name() == name));

@@ -140,11 +140,13 @@ async fn run(
         && optional("search")?.is_empty()
         && !optional("resource")?.is_empty();
     let operation = if is_existence_check { UsersOperation::HasPermission } else { operation };
-    let (node, actor) = (&app.node, client_address::actor(app, client, &parts.headers));
+    let node = &app.node;
+    let actor = client_address::actor(app, client, &parts.headers);
     let transaction = app.access_transaction(&actor);
     let text = match operation {
         UsersOperation::Create => {
-            let (name, password) = (required("username")?, required("password")?);
+            let name = required("username")?;
+            let password = required("password")?;
             users::create_user(transaction, &name, Some(&password), false).await?;
             "create user ok!".to_owned()
         }
@@ -153,7 +155,8 @@ async fn run(
             "delete user ok!".to_owned()
         }
         UsersOperation::SetPassword => {
-            let (name, password) = (required("username")?, required("newPassword")?);
+            let name = required("username")?;
+            let password = required("newPassword")?;
             client.caller.authorize_account_change(&name)?;
             users::set_password(transaction, &name, Some(&password), Duration::ZERO).await?;
             "update user ok!".to_owned()
@@ -166,7 +169,8 @@ async fn run(
             "add role ok!".to_owned()
         }
         UsersOperation::Unbind => {
-            let (role, name) = (required("role")?, optional("username")?);
+            let role = required("role")?;
+            let name = optional("username")?;
             let user = Some(&*name).filter(|name| !name.is_empty());
             roles::unbind(transaction, &role, user).await?;
             format!("delete role of user {name} ok!")
@@ -180,7 +184,8 @@ async fn run(
             "delete permission ok!".to_owned()
         }
         UsersOperation::HasPermission => {
-            let (role, requested) = (required("role")?, permission()?);
+            let role = required("role")?;
+            let requested = permission()?;
             let all = users::list(node).roles;
             let existing = all.iter().find(|(name, _)| *name == role);
             let is_it = |it: &Permission| {
@@ -255,7 +260,9 @@ fn listed(
         let text = params.first(name).map_err(malformed)?.unwrap_or_default();
         Ok::<String, ApiError>(text.trim().to_owned())
     };
-    let (name, role, is_blur) = (text("username")?, text("role")?, text("search")? == "blur");
+    let name = text("username")?;
+    let role = text("role")?;
+    let is_blur = text("search")? == "blur";
     let fits = |requested: &str, value: &str| {
         requested.is_empty() || requested == value || is_blur && matches(requested, value)
     };

@@ -223,7 +223,8 @@ async fn apply(
     request: AccessChange,
 ) -> Result<AccessOutcome, AccessChangeError> {
     let transaction = app.access_transaction(actor);
-    let (mut secret, mut warnings) = (None, Vec::new());
+    let mut secret = None;
+    let mut warnings = Vec::new();
     // A removal sets this to false if its item did not exist, so that the client can report a
     // possible typo.
     let mut is_done = true;
@@ -247,7 +248,8 @@ async fn apply(
             is_done = users::remove_user(transaction, &name).await?
         }
         AccessChange::SetPassword { name, password, overlap_seconds } => {
-            let (password, overlap) = (password.as_deref(), Duration::from_secs(overlap_seconds));
+            let password = password.as_deref();
+            let overlap = Duration::from_secs(overlap_seconds);
             secret = users::set_password(transaction, &name, password, overlap).await?;
         }
         AccessChange::SetDisabled { name, is_disabled } => {
@@ -379,7 +381,8 @@ async fn check_safe_to_enforce(app: &App) -> Result<(), AccessChangeError> {
     for DenialSummary { user, address, client, resource, action, last_ms, .. } in
         recent.iter().take(MAX_LISTED_DENIALS)
     {
-        let (actor, last) = ([&**user, address, client].join(" "), iso8601(*last_ms));
+        let actor = [&**user, address, client].join(" ");
+        let last = iso8601(*last_ms);
         text.push_str(&format!("\n  {}: {action} {resource}, last at {last}", actor.trim()));
     }
     if let Some(more) = recent.len().checked_sub(MAX_LISTED_DENIALS).filter(|more| *more > 0) {

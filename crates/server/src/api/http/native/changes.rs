@@ -169,7 +169,8 @@ fn parse_changes(
     }
     let wait = read_wait(request.wait_for_listeners.as_deref(), request.wait_timeout_ms)
         .map_err(|error| invalid_request(error.to_string()))?;
-    let (user, note) = (caller.author_name(Some(request.user)), read_note(request.note.as_deref()));
+    let user = caller.author_name(Some(request.user));
+    let note = read_note(request.note.as_deref());
     let write_source = WriteSource { user, ip, note };
     check_author(&write_source).map_err(|failure| invalid_request(failure.to_string()))?;
     let mut items = Vec::with_capacity(request.changes.len());

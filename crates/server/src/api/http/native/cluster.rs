@@ -141,7 +141,8 @@ pub(crate) const LEADER_STATUS: PeerMethod<(), Option<ClusterStatus>> =
 
 /// Returns this node's Raft state and its view of the members.
 pub(crate) fn describe(node: &Node) -> ClusterStatus {
-    let (status, upgrade) = (node.status(), node.upgrade_status());
+    let status = node.status();
+    let upgrade = node.upgrade_status();
     let leader = status.members.iter().find(|it| Some(it.id) == status.leader);
     let member = |it: &MemberStatus| MemberBody {
         id: HexId(it.id),

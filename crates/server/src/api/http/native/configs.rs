@@ -126,7 +126,8 @@ fn decode_list_cursor(text: &str, sort: Sort) -> Option<CatalogCursor> {
         return Some(CatalogCursor { value: SortValue::None, key: decode_cursor(text)? });
     }
     let (before, _) = text.match_indices(SEPARATOR).nth(2)?;
-    let (key, value) = (text.get(..before)?, text.get(before + SEPARATOR.len_utf8()..)?);
+    let key = text.get(..before)?;
+    let value = text.get(before + SEPARATOR.len_utf8()..)?;
     let value = match sort {
         Sort::Name => SortValue::None,
         Sort::Time => SortValue::Time(value.parse().ok()?),

@@ -58,7 +58,8 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<PolicyRepo
     let text = |name| query.first(name).map(Option::unwrap_or_default).map_err(malformed);
     let namespace =
         parse_namespace(&query.namespace("namespace").map_err(malformed)?.unwrap_or_default())?;
-    let (group, data_id) = (text("group")?, text("dataId")?);
+    let group = text("group")?;
+    let data_id = text("dataId")?;
     let has_key = !group.is_empty() || !data_id.is_empty();
     let key = has_key.then(|| parse_key(namespace.as_str(), &group, &data_id)).transpose()?;
     let consistency = freshness(&query).map_err(|reason| match reason {
@@ -67,7 +68,8 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<PolicyRepo
     })?;
     request.caller().authorize_namespace(namespace.as_str())?;
     await_consistency(&app.node, consistency, app.deadline()).await.map_err(|it| failed(&it))?;
-    let (state, now_ms) = (QuerySnapshot::take(&app.node), app.node.date().0);
+    let state = QuerySnapshot::take(&app.node);
+    let now_ms = app.node.date().0;
     let policy = NamespacePolicy::at(&state, namespace.as_str());
     let report = PolicyReport::new(
         &state,

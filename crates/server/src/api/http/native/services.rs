@@ -124,7 +124,9 @@ pub(super) fn authorized_service(
 }
 
 async fn not_found(request: &NativeRequest, key: &Allowed<Read, ServiceKey>) -> EarlyResponse {
-    let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+    let namespace = key.namespace();
+    let group = key.group();
+    let name = key.name();
     let suggestion = closest_match(request, key).await.unwrap_or_default();
     let hint = suggestion.map(|it| format!("; {}", it.hint(name))).unwrap_or_default();
     let text =
@@ -138,7 +140,8 @@ pub(crate) async fn instances(request: NativeRequest) -> NativeResult<Json<Insta
     let caller = request.caller();
     let parameters = &request.parameters()?;
     let key = authorized_service(caller, parameters)?;
-    let (cluster, address) = (parameters.text("cluster")?, parameters.text("address")?);
+    let cluster = parameters.text("cluster")?;
+    let address = parameters.text("address")?;
     let (skip, limit) = slice_bounds(parameters)?;
     let filter = InstanceSearch {
         cluster: cluster.as_deref(),
@@ -258,7 +261,8 @@ pub(crate) async fn update_instances(
     addresses.dedup();
     let some = metadata.iter().filter_map(|(name, text)| Some((&**name, text.as_deref()?)));
     let none = metadata.iter().filter(|(_, text)| text.is_none()).map(|(name, _)| (&**name, ""));
-    let (put, removed): (Metadata, Metadata) = (some.collect(), none.collect());
+    let put: Metadata = some.collect();
+    let removed: Metadata = none.collect();
     let max = app.limits.metadata.unwrap_or(check::METADATA_OVER_HTTP);
     let update = InstanceUpdate { weight, enabled: is_enabled, put, removed };
     app.timeline.note_operator(&key, caller.author_name(None));

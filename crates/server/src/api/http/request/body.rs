@@ -311,7 +311,8 @@ mod tests {
                 let pause = self.1;
                 let sleep = self.2.get_or_insert_with(|| Box::pin(sleep(pause)));
                 ready!(sleep.as_mut().poll(context));
-                (self.0, self.2) = (self.0 - 1, None);
+                self.0 -= 1;
+                self.2 = None;
                 Poll::Ready(Some(Ok(Frame::data("x".into()))))
             }
         }

@@ -224,8 +224,10 @@ mod tests {
 
     #[test]
     fn cross_site_requests_are_detected() {
-        let (here, there) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
-        let (evil, own) = ("http://evil.example", "http://q.example:8848");
+        let here = IpAddr::from([127, 0, 0, 1]);
+        let there = IpAddr::from([10, 0, 0, 1]);
+        let evil = "http://evil.example";
+        let own = "http://q.example:8848";
         // Each expected pair is the result for a browser on this host, then for one on another
         // host.
         for (sent, expected) in [

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn deprecation_message_is_nested_json() {
-        let (setting, replacement) = (Compatibility::Console, "GET /v3/console/cs/config");
+        let setting = Compatibility::Console;
+        let replacement = "GET /v3/console/cs/config";
         let page = deprecated(replacement, setting.nacos_property(), "/nacos/v1/cs/configs");
         let (status, _, body) = response_parts(page);
         assert_eq!(status, 410);

@@ -323,7 +323,8 @@ async fn watch(ctx: &CommandContext, name: &ResourceName) -> Result<CommandOutpu
                 (false, true) => format!("{}\n", json!(details)),
                 (false, false) if details.is_none() => format!("{name} was deleted\n"),
                 (false, false) => {
-                    let (old, new) = (before.side(name, &old_time), current.side(name, &new_time));
+                    let old = before.side(name, &old_time);
+                    let new = current.side(name, &new_time);
                     ctx.local_diff(old, new).await?
                 }
             })

@@ -101,7 +101,8 @@ impl ApiCommand for NamespaceCommand {
 
 /// Lists the data in a namespace, none of which is deleted with it.
 async fn report_contents(ctx: &CommandContext, id: &str) -> Result<()> {
-    let (mut counts, mut after) = (BTreeMap::<ConfigKind, usize>::new(), Some(String::new()));
+    let mut counts = BTreeMap::<ConfigKind, usize>::new();
+    let mut after = Some(String::new());
     // `all_rows` would warn that the deleted namespace does not exist.
     while let Some(cursor) = after {
         let path = format!(
@@ -178,7 +179,8 @@ fn format_table(rows: &[SizedNamespace]) -> String {
     lines.extend(rows.iter().map(|SizedNamespace { row: it, bytes }| {
         let size =
             bytes.map_or_else(|| "-".to_owned(), |bytes| format!("{}KiB", bytes.div_ceil(1024)));
-        let (configs, description) = (plain_text(&it.config_count), plain_text(&it.description));
+        let configs = plain_text(&it.config_count);
+        let description = plain_text(&it.description);
         row([&it.id, &it.display_name, &configs, &size, &description])
     }));
     table(&lines)

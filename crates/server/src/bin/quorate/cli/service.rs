@@ -244,15 +244,18 @@ async fn deregister(
         reject_batch_members(ctx, name, &instances, context_path).await?;
     }
     for (done, instance) in instances.iter().enumerate() {
-        let (ip, cluster) = (encoded(&instance.ip), encoded(&instance.cluster));
-        let (port, ephemeral) = (instance.port, instance.is_ephemeral);
+        let ip = encoded(&instance.ip);
+        let cluster = encoded(&instance.cluster);
+        let port = instance.port;
+        let ephemeral = instance.is_ephemeral;
         let path = format!(
             "{context_path}{NACOS_INSTANCE}?{}&ip={ip}&port={port}&clusterName={cluster}&ephemeral={ephemeral}",
             name.v3_query("serviceName")
         );
         let response = ctx.server.delete(&path).await;
         response.and_then(|response| instance_result(&response)).with_context(|| {
-            let (address, total) = (address(instance), instances.len());
+            let address = address(instance);
+            let total = instances.len();
             format!("cannot deregister {address} from service {name} ({done} of {total} done)")
         })?;
     }

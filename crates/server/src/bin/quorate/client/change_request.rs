@@ -223,12 +223,14 @@ pub(crate) fn split_rollouts(changes: &[ConfigChange]) -> Vec<&[ConfigChange]> {
 
 fn split_by_size(changes: &[ConfigChange], max_bytes: usize) -> Vec<&[ConfigChange]> {
     let mut batches = Vec::new();
-    let (mut start, mut bytes) = (0, 0);
+    let mut start = 0;
+    let mut bytes = 0;
     for (at, change) in changes.iter().enumerate() {
         let size = change.as_publish().map_or(0, |publish| publish.content.len());
         if at > start && (at - start == MAX_CHANGES || bytes + size > max_bytes) {
             batches.extend(changes.get(start..at));
-            (start, bytes) = (at, 0);
+            start = at;
+            bytes = 0;
         }
         bytes += size;
     }

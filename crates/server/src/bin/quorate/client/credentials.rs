@@ -86,7 +86,8 @@ impl ApiClient {
     pub(crate) async fn request_token(&self) -> Result<Option<IssuedToken>> {
         let Some(UserPassword { user: name, password }) = &self.login else { return Ok(None) };
         let form = format!("username={}&password={}", encoded(name), encoded(password));
-        let (path, body) = ("/v3/auth/user/login", form.into());
+        let path = "/v3/auth/user/login";
+        let body = form.into();
         let login =
             OutgoingRequest { method: Method::POST, path, content_type: FORM, body, headers: &[] };
         let response = self.send_with_failover(&login).await?;

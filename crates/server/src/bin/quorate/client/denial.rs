@@ -111,7 +111,8 @@ impl Denial<'_> {
                 let detail = detail.as_deref().unwrap_or("no credentials were given");
                 return Some(format!("authentication required: {detail}. {advice}"));
             }
-            let (name, reason) = (credential.describe(), reason.trim_end_matches(['.', '!']));
+            let name = credential.describe();
+            let reason = reason.trim_end_matches(['.', '!']);
             return Some(format!(
                 "authentication failed: the server rejected {name} ({reason}). {advice}"
             ));
@@ -150,7 +151,8 @@ mod tests {
     const NO_PERMISSION: &str = r#"{"message":"Code: 403, Message: authorization failed!."}"#;
 
     fn explain(credential: CredentialKind, header: Option<&str>, body: &str) -> Option<String> {
-        let (header, body) = (header.map(str::as_bytes), body.as_bytes());
+        let header = header.map(str::as_bytes);
+        let body = body.as_bytes();
         Denial { credential, request: "POST /quorate/v1/backup".to_owned(), header, body }.explain()
     }
 

@@ -61,7 +61,8 @@ fn read(path: &Path) -> anyhow::Result<LoginsFile> {
     };
     // Report only the position, because the parser's message could quote a token.
     serde_json::from_slice(&bytes).map_err(|error| {
-        let (path, line) = (path.display(), error.line());
+        let path = path.display();
+        let line = error.line();
         anyhow::anyhow!(
             "{path} is malformed at line {line}: delete it and run `quorate login` again"
         )
@@ -104,7 +105,9 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("quorate/logins.json");
         for (servers, user) in [("http://a:1", "old"), ("http://a:1,http://b:1", "new")] {
-            let (servers, user, token) = (urls(servers), user.to_owned(), "t".to_owned());
+            let servers = urls(servers);
+            let user = user.to_owned();
+            let token = "t".to_owned();
             save(&path, SavedLogin { servers, user, token }).unwrap();
         }
         for (servers, expected) in [

@@ -44,7 +44,8 @@ impl ApiClient {
 
     async fn send_unbuffered(&self, node: &ServerEndpoint, path: &str) -> Result<HttpResponse> {
         let url = parse_url(&format!("{}{path}", self.base_url(node, path).await?))?;
-        let (method, body) = (Method::GET, Bytes::new());
+        let method = Method::GET;
+        let body = Bytes::new();
         let outgoing = OutgoingRequest { method, path, content_type: JSON, body, headers: &[] };
         let authorization = self.authorization(path, &outgoing)?;
         let headers = authorization.iter().map(|value| ("authorization", value.as_str())).collect();

@@ -65,7 +65,8 @@ pub(super) async fn find(
     endpoint: &ServerEndpoint,
     timeout: Duration,
 ) -> Result<String, MountError> {
-    let (origin, prefix) = (endpoint.origin(), &endpoint.prefix);
+    let origin = endpoint.origin();
+    let prefix = &endpoint.prefix;
     if prefix.is_empty() {
         return Ok(String::new());
     }
@@ -103,7 +104,9 @@ async fn get(
     timeout: Duration,
 ) -> Result<ProbeResponse, HttpError> {
     let url = Url::parse(&url).map_err(|error| HttpError::Setup(error.to_string()))?;
-    let (method, headers, body) = (Method::GET, Vec::new(), Bytes::new());
+    let method = Method::GET;
+    let headers = Vec::new();
+    let body = Bytes::new();
     let response = client.send(HttpRequest { method, url, headers, body, timeout }).await?;
     Ok(ProbeResponse {
         status: response.status().as_u16(),

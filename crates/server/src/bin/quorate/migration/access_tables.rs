@@ -176,7 +176,8 @@ impl ImportPlan {
             }
             let mut is_disabled = FALSE_VALUES.contains(&&*text(row, "enabled").to_lowercase());
             if hash.is_some_and(&is_weak) {
-                (hash, is_disabled) = (None, true);
+                hash = None;
+                is_disabled = true;
                 plan.weak.insert(name.clone());
             }
             plan.users.push(NewUser { name, hash: hash.cloned(), roles, is_admin, is_disabled });

@@ -218,7 +218,8 @@ impl Baseline {
             });
         }
         let mut ours = std::mem::replace(&mut self.entries, entries);
-        (self.md5, self.header) = (live.md5(), header);
+        self.md5 = live.md5();
+        self.header = header;
         self.header.unlisted_namespaces.extend(self.unsaved_namespaces.iter().cloned());
         for (key, stored) in std::mem::take(&mut self.unsaved) {
             if self.get(&key) == stored {
@@ -236,7 +237,8 @@ impl Baseline {
                 return Ok(());
             }
             if let Some((from, id)) = self.claim.clone() {
-                (self.header.from, self.header.follower) = (Some(from), Some(id));
+                self.header.from = Some(from);
+                self.header.follower = Some(id);
             }
             let text = self.serialize()?;
             if is_longer(&text, MAX_CONTENT_UNITS) {
@@ -267,7 +269,8 @@ impl Baseline {
         let BaselineHeader { from, follower, is_upgraded, unlisted_namespaces } =
             self.header.clone();
         let items = self.entries.clone().into_iter().collect();
-        let (version, upgraded) = (Some(VERSION), is_upgraded);
+        let version = Some(VERSION);
+        let upgraded = is_upgraded;
         let document =
             BaselineDocument { version, from, follower, upgraded, unlisted_namespaces, items };
         Ok(serde_json::to_string(&document)?)

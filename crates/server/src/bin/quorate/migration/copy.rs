@@ -40,7 +40,8 @@ fn deleted_in_quorate(name: impl std::fmt::Display) -> String {
 
 impl Copier<'_> {
     pub(super) async fn copy(&mut self, source: &Inventory) -> Result<CopyReport> {
-        let (notes, warnings) = (source.notes.clone(), source.warnings.clone());
+        let notes = source.notes.clone();
+        let warnings = source.warnings.clone();
         let mut report = CopyReport { notes, warnings, ..CopyReport::default() };
         for id in &source.unlisted_namespaces {
             self.baseline.add_unlisted_namespace(id);
@@ -218,7 +219,8 @@ impl Copier<'_> {
             |it: &&NacosService| it.needs_copy() || it.instances.iter().any(Instance::is_native);
         let services: Vec<_> = source.services.iter().filter(is_used).collect();
         let mut tally = Tally::default();
-        let (this, progress) = (&*self, &progress_bar("copying services", services.len()));
+        let this = &*self;
+        let progress = &progress_bar("copying services", services.len());
         let copies = services.iter().map(|service| async move {
             let outcome = this.service(service).await;
             progress.inc(1);

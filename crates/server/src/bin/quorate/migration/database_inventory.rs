@@ -121,7 +121,8 @@ impl Inventory {
                      releases receives the first in alphabetical order"
                 ));
             }
-            let (content, data_key) = (text(row, "content"), Some(text(row, "encrypted_data_key")));
+            let content = text(row, "content");
+            let data_key = Some(text(row, "encrypted_data_key"));
             self.releases.push((name, GrayRelease { rule, content, data_key }));
         }
     }

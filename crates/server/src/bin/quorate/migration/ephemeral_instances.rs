@@ -82,7 +82,8 @@ impl Instance {
 /// Returns warnings about the instances of a service in `side` that cannot be mirrored, or that may
 /// lose an operator's change when they move.
 pub(super) fn warnings(service: &NacosService, side: Side) -> BTreeSet<String> {
-    let (name, mut warnings) = (&service.name, BTreeSet::new());
+    let name = &service.name;
+    let mut warnings = BTreeSet::new();
     for instance in service.instances.iter().filter(|it| it.is_native()) {
         if instance.mirror(Side::Quorate).metadata_length() > METADATA_OVER_HTTP {
             warnings.insert(format!(
@@ -173,7 +174,8 @@ impl Mirror {
         target: &ClusterInstances,
         now: Instant,
     ) -> Instances {
-        let (registered, mut awaited) = (self.registered.lock(), self.awaited.lock());
+        let registered = self.registered.lock();
+        let mut awaited = self.awaited.lock();
         if self.had_outage.swap(false, Ordering::Relaxed) {
             for key in registered.keys() {
                 // Repeated failures must not keep a dead provider listed.
@@ -300,7 +302,8 @@ mod tests {
 
     #[test]
     fn mirror_outlasts_outage_until_provider_returns_moves_or_times_out() {
-        let (mirror, start) = (Mirror::new(Side::Nacos), Instant::now());
+        let mirror = Mirror::new(Side::Nacos);
+        let start = Instant::now();
         let pass = |seconds, source: &[u64], target: &[u64]| -> Vec<u64> {
             let now = start + Duration::from_secs(seconds);
             let expected = mirror.expected(&providers(source), &providers(target), now);

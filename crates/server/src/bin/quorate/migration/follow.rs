@@ -124,15 +124,19 @@ async fn run_passes(
     options: FollowOptions,
     stop: &CancellationToken,
 ) -> Result<()> {
-    let (mut failing_since, mut rejected_since) = (None::<Instant>, None::<Instant>);
-    let (mut last_error, mut pause) = (String::new(), options.interval);
+    let mut failing_since = None::<Instant>;
+    let mut rejected_since = None::<Instant>;
+    let mut last_error = String::new();
+    let mut pause = options.interval;
     loop {
         match follower.pass().await {
             Ok(()) => {
                 if failing_since.take().is_some() {
                     log::print(&SyncEvent::info("sync recovered"));
                 }
-                (rejected_since, last_error, pause) = (None, String::new(), options.interval);
+                rejected_since = None;
+                last_error = String::new();
+                pause = options.interval;
             }
             Err(error) if error.is::<OwnershipLost>() => return Err(error),
             Err(error) => {

@@ -287,7 +287,8 @@ impl Inventory {
                 self.notes.push(format!("{name}: {DECRYPTED_CONFIG}"));
                 self.unreadable.insert(name.clone());
             } else if let Some(content) = live.content() {
-                let (content, metadata) = (content.to_owned(), metadata_of(&live, name));
+                let content = content.to_owned();
+                let metadata = metadata_of(&live, name);
                 let mut config = SourceConfig { content, metadata, versions };
                 config.trim_versions(limit);
                 self.configs.insert(name.clone(), config);

@@ -131,7 +131,8 @@ impl TryFrom<Vec<String>> for ItemKey {
                 Self::Beta(ResourceName::new(namespace, group, name))
             }
             ["instance", namespace, group, name, ip, port, cluster] => {
-                let (ip, cluster) = (ip.to_owned(), cluster.to_owned());
+                let ip = ip.to_owned();
+                let cluster = cluster.to_owned();
                 let address = Address { ip, port: port.parse()?, cluster };
                 Self::Instance(ResourceName::new(namespace, group, name), address)
             }
@@ -321,7 +322,8 @@ impl MigrationItem {
 /// Returns the metadata for publishing `source` over `target`. Empty fields are sent too, so that they are
 /// cleared. The fields that some API versions omit keep the target's value.
 fn metadata_to_write(source: &CurrentConfig, target: &CurrentConfig) -> FileMetadata {
-    let (source, target) = (source.metadata(), target.metadata());
+    let source = source.metadata();
+    let target = target.metadata();
     let content_type = match (
         source.content_type.as_deref().map(canonical_type),
         target.content_type.as_deref(),

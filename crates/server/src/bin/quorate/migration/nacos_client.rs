@@ -139,7 +139,8 @@ impl NacosClient {
         }
         let mut first_error = None;
         for (context, is_v3) in contexts.iter().flat_map(|it| [(it, true), (it, false)]) {
-            (nacos.context, nacos.is_v3) = (context.clone(), is_v3);
+            nacos.context = context.clone();
+            nacos.is_v3 = is_v3;
             let probe = if nacos.session.has_login() {
                 nacos.session.log_in(&nacos.login_path()).await
             } else {

@@ -66,7 +66,8 @@ impl NacosService {
 
     /// Returns a warning for each setting that will not have the same effect in Quorate.
     fn warnings(&self) -> Vec<String> {
-        let (name, mut warnings) = (&self.name, Vec::new());
+        let name = &self.name;
+        let mut warnings = Vec::new();
         for cluster in &self.clusters {
             let lines = checkers::adapt(&mut cluster.clone()).into_iter();
             let cluster = &cluster.name;
@@ -170,7 +171,8 @@ pub(super) async fn sync_instance(
     source: &NacosService,
 ) -> Result<(), NacosApiError> {
     let target = server.service(&source.name).await?;
-    let (target, cluster) = (target.as_ref(), &instance.cluster);
+    let target = target.as_ref();
+    let cluster = &instance.cluster;
     let is_new = target.is_none_or(|it| it.instances.is_empty() && !it.has_settings());
     if is_new && source.has_settings() {
         put_service(server, source, target.is_some()).await?;

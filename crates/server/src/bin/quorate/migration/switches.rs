@@ -55,7 +55,8 @@ pub(super) fn compare<'a>(
     let switches = nacos.iter().filter_map(|(name, source)| {
         let (entry, value) = update(name, source)?;
         let target = quorate.get(name).unwrap_or(&Value::Null);
-        let (is_same, is_default_in_quorate) = (is_equal(source, target), is_default(name, target));
+        let is_same = is_equal(source, target);
+        let is_default_in_quorate = is_default(name, target);
         (common_entry(name).is_some() || !is_same || !is_default_in_quorate)
             .then_some(NamingSwitch { name, entry, value, is_same, is_default_in_quorate })
     });

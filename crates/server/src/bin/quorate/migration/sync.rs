@@ -369,7 +369,8 @@ impl<'a> Syncer<'a> {
     }
 
     fn log_write(&self, key: &ItemKey, write: &SyncWrite, agreed: &Fingerprints) {
-        let (source, target) = (write.source, write.source.other());
+        let source = write.source;
+        let target = write.source.other();
         let replaced = write.items[target].as_ref();
         if write.is_conflict {
             let event = conflict(key).with("winner", source);
@@ -428,9 +429,12 @@ async fn send(
     key: &ItemKey,
     write: &SyncWrite,
 ) -> Result<Option<Fingerprints>> {
-    let (source, target) = (write.source, write.source.other());
-    let (new, old) = (write.items[source].as_ref(), write.items[target].as_ref());
-    let (written, replaced) = (fingerprint(new), fingerprint(old));
+    let source = write.source;
+    let target = write.source.other();
+    let new = write.items[source].as_ref();
+    let old = write.items[target].as_ref();
+    let written = fingerprint(new);
+    let replaced = fingerprint(old);
     let read = async |side: Side| {
         Ok::<_, NacosApiError>(fingerprint(MigrationItem::read(servers[side], key).await?.as_ref()))
     };

@@ -79,8 +79,8 @@ mod tests {
 
     #[test]
     fn decide_propagates_the_changed_side() {
-        let (nacos, quorate) =
-            (SyncDecision::Propagate(Side::Nacos), SyncDecision::Propagate(Side::Quorate));
+        let nacos = SyncDecision::Propagate(Side::Nacos);
+        let quorate = SyncDecision::Propagate(Side::Quorate);
         let conflict = SyncDecision::Conflict { winner: None };
         for (baseline, current, expected) in [
             ("aa", "aa", SyncDecision::InSync),

@@ -148,7 +148,8 @@ impl Verification {
         result.warnings.extend(plan.notes);
         for (kind, tally) in plan.kinds {
             if kind == "configurations" {
-                (result.nacos_configs, result.equal_configs) = (tally.found, tally.same);
+                result.nacos_configs = tally.found;
+                result.equal_configs = tally.same;
             }
             let missing = tally.copied_names.into_iter().chain(tally.refused);
             if kind == "namespaces" {
@@ -252,7 +253,8 @@ impl Verification {
 
     /// Warns about missing and different users and roles, which the operator may have intended.
     async fn compare_accounts(&mut self, nacos: &NacosClient, admin: &ApiClient) -> Result<()> {
-        let (replace, dry_run) = (false, true);
+        let replace = false;
+        let dry_run = true;
         let tables = AccessTables::from_nacos(nacos).await?;
         let plan = tables.import_access(admin, replace, dry_run).await?;
         self.lacks_accounts = !plan.taken.is_empty();
@@ -329,7 +331,8 @@ async fn check_config<'a>(
     let configs = match servers.try_map(|server| server.config(name)).await {
         // One cluster rejects the config's name as invalid. Report a warning instead of failing.
         Err(error) if error.is_invalid_request() => {
-            let (listeners, warning) = (PerSide::default(), Some(format!("{name}: {error}")));
+            let listeners = PerSide::default();
+            let warning = Some(format!("{name}: {error}"));
             return Ok(ConfigCheck { name, listeners, differences, warning });
         }
         configs => configs?,
@@ -373,7 +376,8 @@ fn missing_metadata(configs: &PerSide<CurrentConfig>) -> Vec<&'static str> {
         ("data key", nacos.encrypted_data_key, quorate.encrypted_data_key, |a, b| a == b),
     ];
     let missing = fields.into_iter().filter_map(|(label, nacos, quorate, is_equal)| {
-        let (nacos, quorate) = (nacos.unwrap_or_default(), quorate.unwrap_or_default());
+        let nacos = nacos.unwrap_or_default();
+        let quorate = quorate.unwrap_or_default();
         (!nacos.trim().is_empty() && !is_equal(&nacos, &quorate)).then_some(label)
     });
     missing.collect()

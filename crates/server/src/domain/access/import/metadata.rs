@@ -11,7 +11,8 @@ use crate::domain::config::PublishRequest;
 pub(crate) fn keep_stored_metadata(node: &Node, requests: &mut [PublishRequest]) {
     for request in requests {
         let Some(stored) = node.store().config(&request.key).0 else { continue };
-        let (stored, new) = (stored.detail(), &mut request.metadata);
+        let stored = stored.detail();
+        let new = &mut request.metadata;
         for (field, stored) in [
             (&mut new.description, stored.description),
             (&mut new.used_for, stored.used_for),

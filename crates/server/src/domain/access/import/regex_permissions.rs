@@ -31,7 +31,8 @@ fn read(resource: &str) -> Option<Regex> {
 pub(super) fn matched(state: &State, resources: Vec<String>) -> BTreeMap<String, String> {
     let read = resources.into_iter().take(MAX_EXPRESSIONS).filter_map(|it| Some((read(&it)?, it)));
     let mut found: Vec<_> = read.map(|(regex, it)| (regex, it, 0_usize, String::new())).collect();
-    let (mut tried, start) = (0, Instant::now());
+    let mut tried = 0;
+    let start = Instant::now();
     let mut configs = state.configs();
     let is_truncated = loop {
         if tried == MAX_CONFIGS || start.elapsed() > MAX_DURATION {
@@ -39,7 +40,9 @@ pub(super) fn matched(state: &State, resources: Vec<String>) -> BTreeMap<String,
         }
         let Some((key, _)) = configs.next().filter(|_| !found.is_empty()) else { break false };
         tried += 1;
-        let (namespace, group, name) = (key.namespace(), key.group(), key.data_id());
+        let namespace = key.namespace();
+        let group = key.group();
+        let name = key.data_id();
         let text = ResourcePath { namespace, group, kind: ResourceKind::Config, name }.to_string();
         for (regex, _, count, first) in &mut found {
             if regex.is_match(&text) {

@@ -72,7 +72,8 @@ fn stored_card(node: &Node, name: &AiName, version: Option<&str>) -> Result<Agen
     let state = node.store().snapshot();
     let index = storage::existing_index(&state, name)?;
     let not_found = |version: &str| {
-        let (namespace, name) = (name.namespace().as_str(), name.name());
+        let namespace = name.namespace().as_str();
+        let name = name.name();
         let message =
             format!("version {version:?} of agent {name:?} not found in namespace {namespace:?}");
         AiError::NotFound(MissingPart::AgentVersion, message)

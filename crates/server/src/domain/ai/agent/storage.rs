@@ -47,7 +47,8 @@ pub(super) fn existing_index(state: &State, name: &AiName) -> Result<AgentIndex,
 }
 
 pub(super) fn agent_not_found(name: &AiName) -> AiError {
-    let (namespace, name) = (name.namespace().as_str(), name.name());
+    let namespace = name.namespace().as_str();
+    let name = name.name();
     let message = format!("agent {name:?} not found in namespace {namespace:?}");
     AiError::NotFound(MissingPart::Agent, message)
 }

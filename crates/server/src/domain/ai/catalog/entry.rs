@@ -81,7 +81,8 @@ impl CatalogEntry {
             },
         });
         remove_nulls(&mut entry);
-        let (updated_ms, is_deleted) = (detail.modified_ms, status == Some("deleted"));
+        let updated_ms = detail.modified_ms;
+        let is_deleted = status == Some("deleted");
         Ok(Self { json: to_raw_value(&entry)?, updated_ms, is_deleted })
     }
 }

@@ -139,7 +139,8 @@ impl CatalogInput {
         // The name may be a whole argument, such as `--token=x`.
         if let Some(name) = self.name.as_ref().filter(|it| contains_credential(it)) {
             let (option, value) = name.split_once(['=', ' '])?;
-            (self.name, self.value) = (Some(option.to_owned()), Some(value.to_owned()));
+            self.value = Some(value.to_owned());
+            self.name = Some(option.to_owned());
             self.is_secret = Some(true);
         }
         let is_positional = self.kind? == CatalogArgumentKind::Positional;
@@ -167,7 +168,9 @@ impl CatalogInput {
             if !self.is_template() && (is_declared || contains_credential(&self.literal_text())) {
                 self.remove_value(is_declared);
             }
-            (self.default, self.placeholder, self.choices) = (None, None, None);
+            self.default = None;
+            self.placeholder = None;
+            self.choices = None;
             self.is_secret = Some(true);
         }
         let redact = |(name, variable): (String, Self)| {

@@ -7,7 +7,8 @@ use super::name::{catalog_name, is_valid};
 
 #[test]
 fn catalog_name_has_official_format() {
-    let (long_namespace, long_name) = ("n".repeat(128), "s".repeat(128));
+    let long_namespace = "n".repeat(128);
+    let long_name = "s".repeat(128);
     let shortened = format!("{}/{long_name}", "n".repeat(71));
     for (namespace, name, expected) in [
         ("prod", "com.example/weather", "com.example/weather"),
@@ -27,11 +28,9 @@ fn catalog_name_has_official_format() {
 #[test]
 fn secret_values_are_removed_from_inputs() {
     type Convert = fn(CatalogInput) -> Option<CatalogInput>;
-    let (header, variable, argument): (Convert, Convert, Convert) = (
-        CatalogInput::into_header,
-        CatalogInput::into_environment_variable,
-        CatalogInput::into_argument,
-    );
+    let header: Convert = CatalogInput::into_header;
+    let variable: Convert = CatalogInput::into_environment_variable;
+    let argument: Convert = CatalogInput::into_argument;
     for (convert, input, is_published) in [
         (header, json!({"name": "X-Region", "value": "marked", "isSecret": false}), true),
         (header, json!({"name": "X-Region", "value": "marked"}), false),

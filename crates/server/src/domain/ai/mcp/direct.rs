@@ -140,7 +140,8 @@ fn replace_instances(
     addresses: &[FixedAddress],
     existing: ExistingInstances,
 ) -> Vec<KvOp> {
-    let (mut obsolete, mut writes) = (instance_keys(state, service), Vec::new());
+    let mut obsolete = instance_keys(state, service);
+    let mut writes = Vec::new();
     for instance in addresses.iter().filter_map(|address| address.instance().ok()) {
         let key = service_records::instance_key(service, &instance.ip, instance.port);
         let is_kept = existing == ExistingInstances::Keep;

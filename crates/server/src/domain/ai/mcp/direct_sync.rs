@@ -70,11 +70,13 @@ impl DirectSync {
 
     /// Reads the documents that have changed, or all of them after a gap in the history.
     fn catch_up(&mut self, state: &State) {
-        let (newest, level) = (newest_history_id(state), state.header().cluster.feature_level);
+        let newest = newest_history_id(state);
+        let level = state.header().cluster.feature_level;
         let floor = state.history_loss(|_| true).floor.id;
         let is_complete = |seen: &u64| (floor..=newest).contains(seen);
         let seen = self.history_id.filter(is_complete).filter(|_| self.feature_level == level);
-        (self.history_id, self.feature_level) = (Some(newest), level);
+        self.history_id = Some(newest);
+        self.feature_level = level;
         let is_server = |key: &&GroupKey| key.group() == SERVER_GROUP;
         let changed: BTreeSet<&GroupKey> = if let Some(seen) = seen {
             let entries = state.all_history().rev().take_while(|entry| entry.id > seen);
@@ -148,7 +150,8 @@ async fn commit(node: &Node, writes: BTreeMap<ServiceKey, Vec<KvOp>>) {
         if node.naming().is_published(&service) || !node.is_leader() {
             continue;
         }
-        let (subject, command) = (Subject::Service(service), Command::KvTransaction(writes));
+        let subject = Subject::Service(service);
+        let command = Command::KvTransaction(writes);
         let result = propose(node, subject, command, Instant::now() + WRITE_TIMEOUT).await;
         failure = result.err().filter(|error| !is_conflict(error)).or(failure);
     }

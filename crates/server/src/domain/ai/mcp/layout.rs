@@ -68,7 +68,8 @@ fn uuid_v5(url: &str) -> String {
     let input = [&UUID_NAMESPACE_URL.to_be_bytes()[..], url.as_bytes()].concat();
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &input);
     let bits = u128::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default());
-    let (mask, version_and_variant) = ((0xf << 76) | (0x3 << 62), (0x5 << 76) | (0x2 << 62));
+    let mask = (0xf << 76) | (0x3 << 62);
+    let version_and_variant = (0x5 << 76) | (0x2 << 62);
     let mut id = format!("{:032x}", (bits & !mask) | version_and_variant);
     for position in [8, 13, 18, 23] {
         id.insert(position, '-');

@@ -56,7 +56,8 @@ impl StoredServer {
     ) -> Result<&McpVersionDetail, AiError> {
         let version = version.or(self.index.latest()).unwrap_or_default();
         self.index.version(version).ok_or_else(|| {
-            let (version, server) = (shortened(version), describe(name));
+            let version = shortened(version);
+            let server = describe(name);
             let text = format!("version \"{version}\" of {server} not found");
             AiError::NotFound(MissingPart::McpVersion, text)
         })
@@ -89,7 +90,8 @@ impl<'a> NameLookup<'a> {
     /// Like [`Self::find`], but the server must exist.
     pub(super) fn get(&self, id: Option<&str>) -> Result<StoredServer, AiError> {
         self.find(id)?.ok_or_else(|| {
-            let (name, namespace) = (shortened(self.name.name()), self.name.namespace());
+            let name = shortened(self.name.name());
+            let namespace = self.name.namespace();
             let id = id.map(|id| format!(" with ID \"{}\"", shortened(id))).unwrap_or_default();
             let text = format!("MCP server \"{name}\"{id} not found in namespace \"{namespace}\"");
             AiError::NotFound(MissingPart::McpServer, text)
@@ -125,7 +127,8 @@ impl<'a> NameLookup<'a> {
         let namespace = self.name.namespace();
         let keys = VersionKeys::new(namespace, id, version)?;
         let Some(mut server) = documents::read::<JsonMap>(&self.state, &keys.server)? else {
-            let (server, data_id) = (describe(self.name), keys.server.data_id());
+            let server = describe(self.name);
+            let data_id = keys.server.data_id();
             let text = format!(
                 "version \"{version}\" of {server} not found: config \"{data_id}\" is missing; \
                  publish the version again or delete it"

@@ -78,7 +78,8 @@ impl ServiceRef {
             && !name.contains("@@");
         let key = ServiceKey::new(namespace.as_str(), group, name).ok().filter(|_| is_legal);
         key.ok_or_else(|| {
-            let (group, name) = (shortened(group), shortened(name));
+            let group = shortened(group);
+            let name = shortened(name);
             AiError::Invalid(format!(
                 "the service reference has an invalid group \"{group}\" or service name \"{name}\""
             ))

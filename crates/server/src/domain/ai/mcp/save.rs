@@ -139,7 +139,8 @@ impl SavePlan<'_> {
 
     /// Returns the server to change. A new one has no versions.
     fn find_or_create(&self) -> Result<StoredServer, AiError> {
-        let (name, id) = (&self.specification.name, self.specification.id.as_deref());
+        let name = &self.specification.name;
+        let id = self.specification.id.as_deref();
         let by_id = |id: &str| StoredServer::read_by_id(&self.lookup.state, name.namespace(), id);
         if let Some(id) = id
             && by_id(id)?.is_some_and(|other| other.index.name != name.name())
@@ -160,7 +161,8 @@ impl SavePlan<'_> {
             SaveMode::Create => {}
         }
         if let Some(existing) = self.lookup.find(None)? {
-            let (server, id) = (describe(name), existing.id);
+            let server = describe(name);
+            let id = existing.id;
             return Err(AiError::NameExists(format!(
                 "{server} already exists with ID {id}; update it or use another name"
             )));
@@ -314,7 +316,8 @@ impl SavePlan<'_> {
         is_new: bool,
     ) -> Result<Vec<KvOp>, AiError> {
         let McpSpecification { name, version, .. } = self.specification;
-        let (state, service) = (&self.lookup.state, layout::own_service(name, version)?);
+        let state = &self.lookup.state;
+        let service = layout::own_service(name, version)?;
         if !remote.listed().is_empty() {
             if self.ai.node.naming().is_published(&service) {
                 return Err(AiError::Invalid(format!(

@@ -172,7 +172,8 @@ pub fn complete(
     {
         return Ok(DerivedEndpoint::default());
     }
-    let (remotes, mut derived) = (remotes(server)?, DerivedEndpoint::default());
+    let remotes = remotes(server)?;
+    let mut derived = DerivedEndpoint::default();
     let mut suitable = remotes.iter().filter(|it| declared.is_none_or(|name| name == it.protocol));
     let fixed = suitable.clone().find_map(|remote| Some((remote, remote.url.as_ref()?)));
     let is_local = declared.is_none() && !list(server, "packages").is_empty();

@@ -202,7 +202,8 @@ impl SentSpecifications {
         // Nacos reports a missing version as an invalid parameter.
         let message = "`serverSpecification.versionDetail.version` is required";
         let version = version.ok_or_else(|| AiError::Invalid(message.to_owned()))?;
-        let (version, id) = (version.to_owned(), text(&server, "id").map(str::to_owned));
+        let version = version.to_owned();
+        let id = text(&server, "id").map(str::to_owned);
         check_version(&version)?;
         if version == PYTHON_NONE {
             let text =

@@ -70,7 +70,8 @@ fn plan(
         }
         VersionUpdate::SetToolEnabled { tool, is_enabled } => {
             let unknown = || {
-                let (tool, server) = (shortened(tool), describe(name));
+                let tool = shortened(tool);
+                let server = describe(name);
                 AiError::Invalid(format!(
                     "version \"{version}\" of {server} has no tool \"{tool}\"; check its tool list"
                 ))

@@ -112,7 +112,8 @@ fn index_equals_scan_after_random_writes_and_trims() {
     let steps = prop::collection::vec((0..9_u8, 0..4_usize, 0..3_u32), 1..60);
     let inputs = (prop::sample::select(vec![2_u32, 8, 9]), steps);
     let result = TestRunner::new_with_rng(config, rng).run(&inputs, |(level, steps)| {
-        let (it, mut model) = (IndexedStore::new(level), BTreeMap::new());
+        let it = IndexedStore::new(level);
+        let mut model = BTreeMap::new();
         for (step, id, number) in steps {
             let key = index_key(id);
             match step {

@@ -162,7 +162,8 @@ impl ToolChange {
     /// Sets the old and the new text. Long texts start near their first difference, so that a
     /// sentence added to the end of a long description is visible.
     pub(super) fn with_texts(self, before: Option<&str>, after: Option<&str>) -> Self {
-        let (old, new) = (before.unwrap_or_default(), after.unwrap_or_default());
+        let old = before.unwrap_or_default();
+        let new = after.unwrap_or_default();
         let common = old.chars().zip(new.chars()).take_while(|(left, right)| left == right).count();
         let is_long = [old, new].iter().any(|text| text.chars().nth(MAX_EXCERPT_CHARS).is_some());
         let start = if is_long { common.saturating_sub(CONTEXT_CHARS) } else { 0 };

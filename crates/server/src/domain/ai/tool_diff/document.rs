@@ -95,7 +95,8 @@ impl<'a> SchemaDocuments<'a> {
     /// Returns true if a value in the old schema equals one in the new schema, and so does
     /// everything that they refer to.
     pub(super) fn are_same(&self, old: &'a Value, new: &'a Value) -> Result<bool, DiffLimit> {
-        let (mut pending, mut seen) = (vec![(old, new)], BTreeSet::new());
+        let mut pending = vec![(old, new)];
+        let mut seen = BTreeSet::new();
         while let Some((old, new)) = pending.pop() {
             if self.budget.canonical(old)? != self.budget.canonical(new)? {
                 return Ok(false);

@@ -131,7 +131,8 @@ impl KeywordComparison<'_, '_> {
                 Value::String(format!("{} {}", bound.keyword, bound.number))
             }
         };
-        let (old, new) = (old.map(value), new.map(value));
+        let old = old.map(value);
+        let new = new.map(value);
         Some(constraint_change(keyword, old.as_ref(), new.as_ref(), effect, self.part))
     }
 }
@@ -206,13 +207,15 @@ pub(super) fn enum_change(
     fn join<'t>(values: impl IntoIterator<Item = &'t String>) -> String {
         values.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
-    let (old, new) = (allowed_values(old, class, budget)?, allowed_values(new, class, budget)?);
+    let old = allowed_values(old, class, budget)?;
+    let new = allowed_values(new, class, budget)?;
     let (effect, message) = match (&old, &new) {
         (None, None) => return Ok(None),
         (None, Some(new)) => (SchemaEffect::Narrowed, format!("now limited to {}", join(new))),
         (Some(old), None) => (SchemaEffect::Widened, format!("no longer limited to {}", join(old))),
         (Some(old), Some(new)) => {
-            let (removed, added) = (join(old.difference(new)), join(new.difference(old)));
+            let removed = join(old.difference(new));
+            let added = join(new.difference(old));
             let Some(effect) = SchemaEffect::from_sets(!removed.is_empty(), !added.is_empty())
             else {
                 return Ok(None);
@@ -225,7 +228,8 @@ pub(super) fn enum_change(
         }
     };
     let [before, after] = [old, new].map(|values| values.map(|it| format!("[{}]", join(&it))));
-    let (kind, message) = (ToolChangeKind::EnumChanged, excerpt(&message, 0));
+    let kind = ToolChangeKind::EnumChanged;
+    let message = excerpt(&message, 0);
     let change = ToolChange::new(kind, effect.impact(part), "enum", message);
     Ok(Some(change.with_texts(before.as_deref(), after.as_deref())))
 }

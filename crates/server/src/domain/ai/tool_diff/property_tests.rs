@@ -15,7 +15,8 @@ const CHOICES: usize = 31;
 fn schema(choices: &[u8], node: usize, definitions: &mut Map<String, Value>) -> Value {
     let choice = usize::from(choices[node]);
     let is_leaf = 2 * node + 2 >= choices.len();
-    let (form, small) = (choice % if is_leaf { 8 } else { 16 }, choice / 16 % 4);
+    let form = choice % if is_leaf { 8 } else { 16 };
+    let small = choice / 16 % 4;
     let mut child = |side: usize| schema(choices, 2 * node + side, definitions);
     match form {
         0 => json!({"type": (["string", "integer", "number", "null"][small])}),
@@ -131,7 +132,8 @@ proptest! {
             // Most edits keep the form of the node, and change only its limits.
             edited[node] = if choice % 4 == 0 { choice / 4 } else { choice & 0xf0 | edited[node] & 0x0f };
         }
-        let (old, new) = (document(&choices), document(&edited));
+        let old = document(&choices);
+        let new = document(&edited);
         // Old inputs must stay valid, and new outputs must be valid under the old schema.
         for (field, subset, superset) in [("inputSchema", &old, &new), ("outputSchema", &new, &old)] {
             let diff = compare_tools(&specification(field, &old), &specification(field, &new));

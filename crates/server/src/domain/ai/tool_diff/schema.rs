@@ -53,7 +53,8 @@ pub(super) fn compare_schemas(
         if comparison.documents.are_same(pair.old, pair.new) == Ok(true) {
             continue;
         }
-        let (kind, message) = (ToolChangeKind::LimitReached, limit.to_string());
+        let kind = ToolChangeKind::LimitReached;
+        let message = limit.to_string();
         let change = ToolChange::new(kind, ChangeImpact::Unknown, "", message);
         comparison.changes.push(ToolChange { part, path: pair.path, ..change });
         if budget.charge(CHANGE_COST).is_err() {
@@ -139,11 +140,13 @@ impl<'a> SchemaComparison<'a> {
         // The arguments of a tool are always an object, even if the schema omits the type.
         if pair.depth == 0 && self.part == ToolPart::Input && common.contains(ValueClass::Object) {
             common = ClassSet::only(ValueClass::Object);
-            (old_classes, new_classes) = (common, common);
+            old_classes = common;
+            new_classes = common;
         }
         if let Some(effect) = SchemaEffect::from_sets(old_classes != common, new_classes != common)
         {
-            let (before, after) = (old_classes.describe(), new_classes.describe());
+            let before = old_classes.describe();
+            let after = new_classes.describe();
             let message = format!("type changed from {before} to {after}");
             let impact = effect.impact(self.part);
             let change = ToolChange::new(ToolChangeKind::TypeChanged, impact, "type", message);
@@ -201,7 +204,8 @@ impl<'a> SchemaComparison<'a> {
                 let message = format!("alternative {label} {verb}");
                 let change = ToolChange::new(kind, effect.impact(self.part), "anyOf", message);
                 let text = |side| Some(label.as_str()).filter(|_| effect == side);
-                let (before, after) = (text(SchemaEffect::Narrowed), text(SchemaEffect::Widened));
+                let before = text(SchemaEffect::Narrowed);
+                let after = text(SchemaEffect::Widened);
                 self.report(&pair.path, change.with_texts(before, after))?;
             }
         }
@@ -256,7 +260,8 @@ impl<'a> SchemaComparison<'a> {
         old: &SchemaVariant<'a>,
         new: &SchemaVariant<'a>,
     ) -> DiffResult {
-        let (part, budget) = (self.part, self.documents.budget);
+        let part = self.part;
+        let budget = self.documents.budget;
         let mut changes = KeywordComparison { old, new, class, part }.changes(budget)?;
         changes.extend(enum_change(&[old], &[new], class, part, budget)?);
         changes.into_iter().try_for_each(|change| self.report(&pair.path, change))?;
@@ -292,7 +297,8 @@ impl<'a> SchemaComparison<'a> {
                 is_same = is_same && self.documents.are_same(old, new)?;
             }
             if !is_same {
-                let (before, after) = (self.join(&before)?, self.join(&after)?);
+                let before = self.join(&before)?;
+                let after = self.join(&after)?;
                 let change = ToolChange::unclassified(name);
                 self.report(&pair.path, change.with_texts(before.as_deref(), after.as_deref()))?;
             }
@@ -327,13 +333,15 @@ impl<'a> SchemaComparison<'a> {
                 };
                 keywords.filter(|keyword| keyword.name == name).map(text).collect()
             };
-            let (before, after) = (texts(old)?, texts(new)?);
+            let before = texts(old)?;
+            let after = texts(new)?;
             if before != after {
                 let only = |own: &BTreeSet<String>, other| {
                     let texts: Vec<_> = own.difference(other).map(String::as_str).collect();
                     Some(texts.join("\n")).filter(|_| !texts.is_empty())
                 };
-                let (removed, added) = (only(&before, &after), only(&after, &before));
+                let removed = only(&before, &after);
+                let added = only(&after, &before);
                 let change = ToolChange::annotation(name);
                 self.report(&pair.path, change.with_texts(removed.as_deref(), added.as_deref()))?;
             }
@@ -360,7 +368,8 @@ impl<'a> SchemaComparison<'a> {
                 continue;
             }
             // Even if the schema still accepts the property, the tool no longer uses or returns it.
-            let (kind, message) = (ToolChangeKind::PropertyRemoved, format!("{noun} removed"));
+            let kind = ToolChangeKind::PropertyRemoved;
+            let message = format!("{noun} removed");
             let change = ToolChange::new(kind, ChangeImpact::Breaking, "properties", message);
             let type_name = self.type_name(self.documents.before, schema);
             self.report(&path, change.with_texts(type_name.as_deref(), None))?;
@@ -377,7 +386,8 @@ impl<'a> SchemaComparison<'a> {
             } else {
                 (ChangeImpact::Compatible, "parameter added")
             };
-            let (kind, path) = (ToolChangeKind::PropertyAdded, pair.property_path(name));
+            let kind = ToolChangeKind::PropertyAdded;
+            let path = pair.property_path(name);
             let change = ToolChange::new(kind, impact, "properties", message.to_owned());
             let type_name = self.type_name(self.documents.after, schema);
             self.report(&path, change.with_texts(None, type_name.as_deref()))?;

@@ -128,7 +128,8 @@ impl ClientActivity {
 
     /// Records the end of a gRPC connection.
     pub(crate) fn record_disconnect(&self, mut facts: ChannelFacts) {
-        let (channel, now_ms) = (&mut facts.channel, clock::unix_ms());
+        let channel = &mut facts.channel;
+        let now_ms = clock::unix_ms();
         for address in channel.addresses() {
             self.record(
                 ContactKind::Connection,
@@ -137,8 +138,9 @@ impl ClientActivity {
                 &channel.identity.sdk,
             );
         }
-        (channel.kind, channel.closed_ms, channel.last_ms) =
-            (ChannelKind::Closed, Some(now_ms), now_ms);
+        channel.kind = ChannelKind::Closed;
+        channel.closed_ms = Some(now_ms);
+        channel.last_ms = now_ms;
         facts.labels = None;
         facts.history.configs.shrink_to_fit();
         if facts.history.has_looked_up || facts.items().next().is_some() {
@@ -177,7 +179,8 @@ impl ClientActivity {
         caller: &Caller,
         keys: impl Iterator<Item = &'a PolledKey>,
     ) {
-        let (mut history, now_ms) = (ChannelHistory::default(), clock::unix_ms());
+        let mut history = ChannelHistory::default();
+        let now_ms = clock::unix_ms();
         keys.for_each(|it| history.listen(&it.key, it.md5.digest(), None));
         if history.configs.is_empty() {
             return;
@@ -201,7 +204,8 @@ impl ClientActivity {
         addresses: Option<&BTreeSet<String>>,
     ) -> Vec<ChannelFacts> {
         let waiters = AllWaiters { polls: node.polls(), subscribers: node.subscribers() };
-        let (now_ms, mut held) = (clock::unix_ms(), HashMap::new());
+        let now_ms = clock::unix_ms();
+        let mut held = HashMap::new();
         let recorded = match addresses {
             Some(addresses) => self.polls.at(addresses, now_ms),
             None => self.polls.all(now_ms),
@@ -231,7 +235,8 @@ impl ClientActivity {
         } else if !recorded.is_empty() {
             node.watch_index().all_listeners(&mut visit);
         }
-        let (mut all, mut seen) = (Vec::new(), HashSet::new());
+        let mut all = Vec::new();
+        let mut seen = HashSet::new();
         for (labels, history) in held.into_values() {
             let sender = ClientIdentity::new(labels.ip(), labels.app().unwrap_or(""), "", "");
             let id = self.poll_id(&sender, &history);
@@ -295,8 +300,8 @@ impl HttpRegistrants {
         cause: ChangeCause,
         sender: Option<(ClientIdentity, &Caller)>,
     ) {
-        let (id, now_ms) =
-            (registrant_id(&ClientId::for_address(ip, port), service), clock::unix_ms());
+        let id = registrant_id(&ClientId::for_address(ip, port), service);
+        let now_ms = clock::unix_ms();
         let earlier = self.0.get(id).filter(|_| cause != ChangeCause::ClientRequest);
         let mut facts =
             earlier.map_or_else(|| instance_channel(id, service, ip), Arc::unwrap_or_clone);
@@ -407,7 +412,8 @@ fn merge(
         let known = recorded.remove(&id).map(Arc::unwrap_or_clone);
         let mut facts = known.unwrap_or_else(|| instance_channel(id, &service, &instance.ip));
         if instance.healthy {
-            (facts.channel.closed_ms, facts.channel.last_ms) = (None, now_ms);
+            facts.channel.closed_ms = None;
+            facts.channel.last_ms = now_ms;
             facts.history.deregistered.clear();
         }
         all.push(facts);

@@ -75,12 +75,14 @@ impl ChannelHistory {
     pub(crate) fn read(&mut self, key: &GroupKey, found: Option<ReadVersion>) {
         self.has_read = true;
         self.unconfirmed.remove(key);
-        let (md5, revision) = (found.map(|it| it.md5.0), found.map_or(0, |it| it.revision));
+        let md5 = found.map(|it| it.md5.0);
+        let revision = found.map_or(0, |it| it.revision);
         if let Some(ConfigFacts { held, since_ms, .. }) = self.configs.get_mut(key) {
             if held.md5 != md5 {
                 held.is_initial &= *since_ms == 0;
                 held.is_update = !held.is_initial;
-                (held.md5, *since_ms) = (md5, clock::unix_ms());
+                held.md5 = md5;
+                *since_ms = clock::unix_ms();
             }
             held.revision = revision;
         } else if self.configs.len() < self.listeners + MAX_READS {
@@ -103,10 +105,12 @@ impl ChannelHistory {
         // A request with an outdated MD5 can overtake the response to a read.
         let md5 = sent.map(|it| it.0);
         if md5 != facts.held.md5 && (facts.since_ms == 0 || sent == current) {
-            (facts.held, facts.since_ms) = (HeldVersion { md5, ..HeldVersion::default() }, 0);
+            facts.held = HeldVersion { md5, ..HeldVersion::default() };
+            facts.since_ms = 0;
         }
         self.listeners += usize::from(!facts.is_listening);
-        (facts.is_listening, facts.held.has_listened) = (true, true);
+        facts.is_listening = true;
+        facts.held.has_listened = true;
     }
 
     pub(crate) fn unlisten(&mut self, key: &GroupKey) {
@@ -237,7 +241,8 @@ fn sort_by_share<'a, K: Eq + Hash>(
     all: &mut Vec<(u64, &'a ChannelFacts)>,
     owner: impl Fn(&'a ChannelFacts) -> K,
 ) {
-    let (mut used, mut ranked) = (HashMap::<K, usize>::new(), Vec::new());
+    let mut used = HashMap::<K, usize>::new();
+    let mut ranked = Vec::new();
     for (id, facts) in all.drain(..) {
         let share = used.entry(owner(facts)).or_default();
         *share += facts.bytes();
@@ -258,7 +263,8 @@ mod tests {
         let store = FactStore::<1>::default();
         let insert = |id: u64, user: &str, namespace: &str| {
             let mut facts = ChannelFacts::default();
-            (facts.channel.identity.user, facts.channel.last_ms) = (user.to_owned(), id);
+            facts.channel.identity.user = user.to_owned();
+            facts.channel.last_ms = id;
             facts.registered.push(ServiceKey::new(namespace, "G", "s").unwrap());
             store.insert(id, facts);
         };
@@ -274,7 +280,8 @@ mod tests {
 
     #[test]
     fn content_is_initial_unless_client_had_another() {
-        let (group, name) = (Group::parse("G").unwrap(), DataId::parse("a").unwrap());
+        let group = Group::parse("G").unwrap();
+        let name = DataId::parse("a").unwrap();
         let key = GroupKey::new(&NamespaceId::public(), &group, &name);
         let [old, new] = [1, 2].map(|it| Some(Md5([it; 16])));
         for (sent, current, is_initial) in

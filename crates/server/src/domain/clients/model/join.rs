@@ -124,7 +124,8 @@ impl<'a> ChannelTraits<'a> {
 
     /// Returns whether the users and the application names can be those of one process.
     fn shares_identity(&self, other: &Self) -> bool {
-        let (one, two) = (&self.channel.identity, &other.channel.identity);
+        let one = &self.channel.identity;
+        let two = &other.channel.identity;
         // A connection has no user until its first request, and an operator's instance has none.
         let omits_user =
             |it: &Self| it.channel.identity.user.is_empty() && (it.is_idle() || it.is_instance());
@@ -141,7 +142,8 @@ impl<'a> ChannelTraits<'a> {
     /// Returns whether no fact shows that the channels belong to different processes.
     fn is_compatible(&self, other: &Self) -> bool {
         let either = |test: fn(&Self) -> bool| test(self) || test(other);
-        let (one, two) = (&self.channel.identity, &other.channel.identity);
+        let one = &self.channel.identity;
+        let two = &other.channel.identity;
         // Java 1.x sends the JDK's version with config requests, and any process can use plain HTTP.
         let has_sdk = || {
             let language = sdk::language(&one.sdk);
@@ -171,7 +173,8 @@ impl<'a> ChannelTraits<'a> {
     /// Rates this naming channel as the partner of a config channel.
     fn rate(&self, config: &Self) -> Option<(PairDoubts, u64)> {
         self.is_compatible(config).then_some(())?;
-        let (gap, lacks_name) = (self.opening_gap(config), !self.shares_name(config));
+        let gap = self.opening_gap(config);
+        let lacks_name = !self.shares_name(config);
         // A process usually reads its configs before it registers.
         let is_start = config.channel.kind.is_grpc() && !config.channel.is_resumed;
         let is_early = is_start && (1..config.channel.opened_ms).contains(&self.channel.opened_ms);
@@ -262,8 +265,8 @@ impl ChannelLinks {
                     && it.channel.kind.is_grpc()
                     && !it.channel.identity.application.is_empty()
         };
-        let (configs, mut rated): (Vec<_>, _) =
-            (all.iter().filter(is_config).collect(), Vec::new());
+        let configs: Vec<_> = all.iter().filter(is_config).collect();
+        let mut rated = Vec::new();
         let mut rivals = BTreeMap::<_, usize>::new();
         for naming in all.iter().filter(|it| it.is_primary && it.configs.is_empty()) {
             for config in around(&configs, |it| it.index < naming.index) {
@@ -273,7 +276,8 @@ impl ChannelLinks {
             }
         }
         rated.sort_by_key(|(rating, ..)| *rating);
-        let (mut partners, mut replicas) = (BTreeMap::new(), BTreeMap::<_, [Vec<_>; 2]>::new());
+        let mut partners = BTreeMap::new();
+        let mut replicas = BTreeMap::<_, [Vec<_>; 2]>::new();
         for &((doubts, _), naming, config) in &rated {
             if self.parents.contains_key(&naming.index) || partners.contains_key(&config.index) {
                 continue;
@@ -318,8 +322,8 @@ impl ChannelLinks {
         let paired = all.iter().filter_map(|it| Some([it.index, *self.parents.get(&it.index)?]));
         let paired: BTreeSet<_> = paired.flatten().collect();
         for channel in all.iter().filter(|it| it.service.is_none() && !paired.contains(&it.index)) {
-            let (near, is_grpc) =
-                (|| around(all, |it| it.index < channel.index), channel.channel.kind.is_grpc());
+            let near = || around(all, |it| it.index < channel.index);
+            let is_grpc = channel.channel.kind.is_grpc();
             let hosts = near().filter(|host| {
                 let is_host = if channel.is_primary {
                     // A library such as Sentinel opens a connection of its own.

@@ -133,8 +133,8 @@ impl ClientProcess {
         let registrants = self.channels.iter().filter(|it| it.services().next().is_some());
         let last =
             registrants.max_by_key(|it| it.deregistered_ms.or(it.closed_ms).unwrap_or(u64::MAX));
-        let (deregistered, is_moved) =
-            (last.and_then(|it| it.deregistered_ms), last.is_some_and(|it| it.is_moved));
+        let deregistered = last.and_then(|it| it.deregistered_ms);
+        let is_moved = last.is_some_and(|it| it.is_moved);
         let (kind, time_ms) = match (deregistered, channel.closed_ms) {
             (Some(at), Some(closed)) if at <= closed => (EndKind::Deregistered, at),
             (_, Some(closed)) if channel.is_revoked => (EndKind::Revoked, closed),
@@ -179,14 +179,16 @@ impl ClientProcess {
             users.extend(requests.iter().max_by_key(|it| it.2.unwrap_or(it.0.last_ms)));
         }
         let describe = |(channel, used, since_ms): (&ReportedChannel, &ItemUse, Option<u64>)| {
-            let (services, name) = (self.services(), &self.identity.application);
+            let services = self.services();
+            let name = &self.identity.application;
             let application =
                 match services.iter().min_by_key(|it| it.namespace() != config.namespace) {
                     _ if uses_names && !name.is_empty() => Application::Named(name.clone()),
                     Some(service) => Application::Service(service.clone()),
                     None => Application::Unnamed,
                 };
-            let (is_grpc, mut instances) = (channel.kind.is_grpc(), Vec::new());
+            let is_grpc = channel.kind.is_grpc();
+            let mut instances = Vec::new();
             for instance in self.channels.iter().flat_map(|it| &it.instances) {
                 if channel.is_open() && !instances.contains(instance) {
                     instances.push(instance.clone());

@@ -143,7 +143,8 @@ impl<'a> ReportBuilder<'a> {
         labels: &ClientLabels,
         channel: &ClientChannel,
     ) -> (ItemUse, u64) {
-        let (store, mut held) = (self.sources.node.store(), facts.held);
+        let store = self.sources.node.store();
+        let mut held = facts.held;
         let (expected, _) = store.resolve(key, || labels);
         let current = expected.as_ref().map(ReadVersion::from);
         let is_current = current.map(|it| it.md5.0) == held.md5;
@@ -192,8 +193,8 @@ impl<'a> ReportBuilder<'a> {
             return ItemUse { relation, ..cached.clone() };
         }
         let (key, clusters) = &lookup;
-        let (service, down_since_ms) =
-            (service_records::snapshot(self.sources.node, key), (self.sources.down_since)(key));
+        let service = service_records::snapshot(self.sources.node, key);
+        let down_since_ms = (self.sources.down_since)(key);
         let filter = InstanceFilter { clusters: clusters.clone(), healthy_only: true };
         let status =
             if filter.apply(&service.instances, None).instances.iter().any(|it| it.is_serving()) {
@@ -313,8 +314,8 @@ impl<'a> ReportBuilder<'a> {
                 Vec::new(),
             )
         });
-        (channel.opened_ms, channel.last_ms) =
-            (channel.opened_ms.min(first_ms), channel.last_ms.max(last_ms));
+        channel.opened_ms = channel.opened_ms.min(first_ms);
+        channel.last_ms = channel.last_ms.max(last_ms);
         uses.push(used);
     }
 
@@ -337,7 +338,8 @@ impl<'a> ReportBuilder<'a> {
             }
             ReadProtocol::Grpc | ReadProtocol::Dns => None,
         };
-        let (mut configs, mut services) = (Vec::new(), Vec::new());
+        let mut configs = Vec::new();
+        let mut services = Vec::new();
         let mut add_config = |key: &GroupKey, read: &ClientRead| {
             // A connection has its own history of config reads.
             let sender = Some(read).filter(|it| it.protocol == ReadProtocol::Http).and_then(sender);
@@ -354,7 +356,8 @@ impl<'a> ReportBuilder<'a> {
             });
         }
         for (sender, key, read) in configs {
-            let (md5, revision) = (read.md5.map(|it| it.0), read.revision.unwrap_or_default());
+            let md5 = read.md5.map(|it| it.0);
+            let revision = read.revision.unwrap_or_default();
             let held =
                 HeldVersion { md5, revision, is_update: read.is_update, ..HeldVersion::default() };
             let facts = ConfigFacts { held, since_ms: read.first_ms, is_listening: false };
@@ -381,7 +384,8 @@ impl<'a> ReportBuilder<'a> {
             .iter()
             .rev()
             .filter_map(|it| Some(((it.socket?.ip(), Some(it.socket?.port())), &it.channel)));
-        let (sockets, mut seen): (HashMap<_, _>, _) = (sockets.collect(), HashSet::new());
+        let sockets: HashMap<_, _> = sockets.collect();
+        let mut seen = HashSet::new();
         let mut denials = self.sources.auth.unresolved_denials();
         denials.sort_by_key(|(it, _)| !sockets.contains_key(&(it.address, it.port)));
         for (

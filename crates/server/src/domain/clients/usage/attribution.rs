@@ -34,7 +34,8 @@ pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
     static UPDATES: Semaphore = Semaphore::const_new(2);
     // The running updates do the same work.
     let Ok(_permit) = UPDATES.try_acquire() else { return };
-    let (records, usage) = (Arc::clone(usage), Arc::clone(usage));
+    let records = Arc::clone(usage);
+    let usage = Arc::clone(usage);
     let addresses = blocking::run(move || {
         let mut all = HashSet::new();
         let mut add = |read: &ClientRead, is_needed: bool| {
@@ -52,7 +53,8 @@ pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
         // The newest process wins where several share a record.
         processes.sort_by_key(ClientProcess::started_ms);
         let services: Vec<_> = processes.iter().map(ClientProcess::services).collect();
-        let (mut by_id, mut by_item) = (HashMap::new(), HashMap::<_, HashMap<_, _>>::new());
+        let mut by_id = HashMap::new();
+        let mut by_item = HashMap::<_, HashMap<_, _>>::new();
         let mut by_address = HashMap::new();
         for (process, own) in processes.iter().zip(&services).filter(|it| !it.1.is_empty()) {
             by_address
@@ -111,7 +113,8 @@ impl NamedReader {
         let visible = read.services.iter().filter(|service| viewer.can_list(*service));
         let (name, name_source) = read.client.name(visible.map(ServiceKey::name));
         let client = ClientIdentity { application: name.to_owned(), ..read.client.clone() };
-        let (protocol, last_seen) = (read.protocol, read.last_ms);
+        let protocol = read.protocol;
+        let last_seen = read.last_ms;
         Self { client, protocol, port: 0, name_source, is_subscribed: false, last_seen }
     }
 

@@ -116,7 +116,8 @@ impl UsageFile {
 
     /// Updates and saves the records. Returns the time that it took, without the wait for the disk.
     fn save(&self, next: SaveState) -> Duration {
-        let (mut state, started) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let started = Instant::now();
         if *state == SaveState::Closed {
             return Duration::ZERO;
         }
@@ -140,7 +141,8 @@ impl UsageFile {
     }
 
     fn content(&self, next: SaveState) -> SavedUsage {
-        let (usage, saved_ms) = (&self.usage, clock::unix_ms());
+        let usage = &self.usage;
+        let saved_ms = clock::unix_ms();
         let configs = usage.configs.select(|key, it| Some((key.as_str().to_owned(), it.clone())));
         let services = usage.services.select(|key, it| Some((key.clone(), it.clone())));
         let observation = usage.observation(&self.node);

@@ -65,7 +65,8 @@ impl Observation {
         self.gaps.dedup_by(|later, earlier| {
             let is_joined = excess > 0 || later.from <= earlier.to;
             if is_joined {
-                (earlier.to, excess) = (earlier.to.max(later.to), excess.saturating_sub(1));
+                earlier.to = earlier.to.max(later.to);
+                excess = excess.saturating_sub(1);
             }
             is_joined
         });

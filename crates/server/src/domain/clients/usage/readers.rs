@@ -42,7 +42,8 @@ pub(crate) fn local_readers(
 ) -> NodeReaders {
     usage.refresh_listeners(node);
     let describe = |key| {
-        let (mut listeners, mut record) = (0, usage.configs.get(key));
+        let mut listeners = 0;
+        let mut record = usage.configs.get(key);
         node.watch_index().listeners_of(key, &mut |_, _| listeners += 1);
         record.keep_connections(1, |_| true);
         record.keep_newest(limit);
@@ -84,7 +85,8 @@ pub(crate) async fn describe(
     let params = ReadersParams { keys: names, limit };
     let PeerResponses { responses: nodes, silent_nodes } = READERS.query_all(node, params).await;
     let merge = |(index, key): (usize, &GroupKey)| {
-        let (mut all, time) = (ConfigUse::default(), |ms: u64| (ms > 0).then_some(ms));
+        let mut all = ConfigUse::default();
+        let time = |ms: u64| (ms > 0).then_some(ms);
         for (listeners, record) in nodes.iter().filter_map(|node| node.configs.get(index)) {
             all.listeners += listeners;
             all.last_read = all.last_read.max(time(record.read_ms));

@@ -140,7 +140,9 @@ impl ClientRead {
         // A truncated filter would select other instances.
         let clusters =
             if clusters.len() <= MAX_CLIENT_CHARS { clusters.to_owned() } else { String::new() };
-        let (connection, first_ms, last_ms) = (connection.to_owned(), now_ms, now_ms);
+        let connection = connection.to_owned();
+        let first_ms = now_ms;
+        let last_ms = now_ms;
         Self {
             client,
             protocol,
@@ -157,9 +159,12 @@ impl ClientRead {
     pub(super) fn repeat(&mut self, version: Option<ReadVersion>, now_ms: u64) {
         let (revision, md5) = version.map(|it| (it.revision, it.md5)).unzip();
         if self.revision != revision {
-            (self.revision, self.first_ms, self.is_update) = (revision, now_ms, true);
+            self.revision = revision;
+            self.first_ms = now_ms;
+            self.is_update = true;
         }
-        (self.md5, self.last_ms) = (md5, now_ms);
+        self.md5 = md5;
+        self.last_ms = now_ms;
     }
 
     /// Estimates the memory use. The estimate never changes, so it leaves out `services`.

@@ -232,7 +232,8 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
             let shard = &mut pair.lock().existing;
             shard.evicted_ms = shard.evicted_ms.min(now_ms);
             for record in shard.records.values_mut().filter(|record| record.is_listened) {
-                (record.is_listened, record.listened_ms) = (false, now_ms);
+                record.is_listened = false;
+                record.listened_ms = now_ms;
             }
         }
     }

@@ -79,7 +79,8 @@ async fn monitor(node: &Node, settings: &BackupSettings) {
     }
     let started = Instant::now();
     loop {
-        let (status, now) = (BackupStatus::read(node), clock::unix_ms());
+        let status = BackupStatus::read(node);
+        let now = clock::unix_ms();
         node.set_backup_alarm(schedule::alarm(&status, settings, now, started.elapsed()));
         sleep(CHECK_INTERVAL).await;
     }
@@ -172,7 +173,8 @@ impl BackupRunner<'_> {
         let OpenBackup { file, info, state_hash } =
             self.node.open_backup(Instant::now() + RAFT_TIMEOUT).await?;
         let key_id = info.header.key.as_ref().map(|key| key.id.to_string());
-        let (revision, now) = (info.header.revision, clock::unix_ms());
+        let revision = info.header.revision;
+        let now = clock::unix_ms();
         let time = current_until(&self.node.store().snapshot(), revision, now);
         let name = BackupName { time, revision: revision.0, key_id };
         let is_s3 = matches!(location, StorageLocation::S3 { .. });
@@ -199,7 +201,8 @@ impl BackupRunner<'_> {
         let BackupSettings { keep, keep_daily, .. } = *self.settings;
         let plan = retention::plan(&upload.listing, &upload.name, keep, keep_daily);
         let mut key_ids: BTreeSet<_> = plan.retained.into_iter().map(|it| it.key_id).collect();
-        let (deadline, mut warning) = (Instant::now() + MAX_RETENTION_TIME, None);
+        let deadline = Instant::now() + MAX_RETENTION_TIME;
+        let mut warning = None;
         for file in plan.expired.iter().map(ToString::to_string).chain(plan.abandoned) {
             if Instant::now() < deadline {
                 match upload.storage.delete(&join_keys(&self.directory, &file)).await {

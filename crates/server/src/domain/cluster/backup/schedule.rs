@@ -112,7 +112,8 @@ mod tests {
 
     #[test]
     fn next_run_follows_interval_unless_due_now() {
-        let (same, now) = (settings("/a"), START + 7);
+        let same = settings("/a");
+        let now = START + 7;
         assert_eq!(next_run(&succeeded(), &same, now), START + HOUR);
         assert_eq!(next_run(&BackupStatus::default(), &same, now), now);
         assert_eq!(next_run(&succeeded(), &settings("/b"), now), now, "new destination");
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn alarm_needs_two_missed_intervals_or_unusable_destination() {
-        let (long, short) = (Duration::from_hours(9), Duration::from_secs(20));
+        let long = Duration::from_hours(9);
+        let short = Duration::from_secs(20);
         let never = BackupStatus::default;
         for (status, hours, uptime, is_raised) in [
             (with_failures(succeeded(), 9), 2, long, false),

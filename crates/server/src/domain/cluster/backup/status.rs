@@ -118,7 +118,8 @@ impl BackupStatus {
         }
         if !self.supersedes(attempt) {
             self.attempt = attempt.clone();
-            (self.last_failure, self.consecutive_failures) = (None, 0);
+            self.last_failure = None;
+            self.consecutive_failures = 0;
         }
     }
 

@@ -120,7 +120,8 @@ impl<'a> SecretDetector<'a, '_> {
 
     /// Records what a value says about the values next to it.
     fn note_neighbor(&mut self, value: &'a FlatValue<'a>) -> Result<(), UnreadableContent> {
-        let ((parent, field), text) = (split_field(&value.path), &*value.scalar.value);
+        let (parent, field) = split_field(&value.path);
+        let text = &*value.scalar.value;
         let labeled = if is_one_of(&LABEL_FIELDS, field) {
             Some(parent.to_owned())
         } else {
@@ -199,7 +200,8 @@ impl<'a> SecretDetector<'a, '_> {
 
     fn judge(&self, value: &'a FlatValue<'a>) -> Result<Concealment<'a>, UnreadableContent> {
         self.check_time()?;
-        let (text, written) = (&*value.scalar.value, &*value.scalar.written);
+        let text = &*value.scalar.value;
+        let written = &*value.scalar.written;
         let by_name = match split_field(&value.path) {
             (item, "key")
                 if self.pairs.contains(&(value.document, item)) && !looks_generated(text) =>
@@ -235,7 +237,8 @@ impl<'a> SecretDetector<'a, '_> {
 
     /// Hides the values and keys that repeat a secret, and the keys that contain one.
     fn hide_copies(&self, found: &mut [Concealment<'a>]) -> Result<(), UnreadableContent> {
-        let (mut secrets, mut nodes) = (HashSet::new(), HashSet::new());
+        let mut secrets = HashSet::new();
+        let mut nodes = HashSet::new();
         for (value, concealment) in self.content.values.iter().zip(&*found) {
             let text = &*value.scalar.value;
             if matches!(concealment, Concealment::Nothing) || !nodes.insert(value.node) {

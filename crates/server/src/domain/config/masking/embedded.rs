@@ -91,7 +91,8 @@ fn has_user_info(word: &str) -> bool {
 fn assigned_secret(rules: &SecretRules, text: &str) -> Option<usize> {
     let is_name = |it: char| it.is_alphanumeric() || matches!(it, '_' | '.' | '-');
     let is_padding = |it: char| it.is_whitespace() || matches!(it, '"' | '\'' | '\\' | ']');
-    let (mut end, mut label) = (0, None);
+    let mut end = 0;
+    let mut label = None;
     loop {
         let (before, rest) = text.split_at(end + text.get(end..)?.find(is_name)?);
         let (name, after) = rest.split_at(rest.find(|it| !is_name(it))?);

@@ -123,7 +123,8 @@ fn split_words<'a>(path: &str, lowercase: &'a str) -> Vec<PathWord<'a>> {
             && (!byte(at - 1).is_ascii_uppercase() || byte(at + 1).is_ascii_lowercase())
     };
     let mut stems = STEM.find_iter(lowercase).peekable();
-    let (mut words, mut start) = (Vec::new(), 0);
+    let mut words = Vec::new();
+    let mut start = 0;
     for (_, segment_end) in segments(path) {
         while let Some(first) = (start..segment_end).find(|at| is_letter(*at)) {
             let stem = stems.next_if(|stem| stem.start() == first);
@@ -203,13 +204,15 @@ pub(super) fn secret_prefix(path: &str, value: &str) -> Option<usize> {
     use WordMeaning::{Filler, Hint, Other, Quantity, Secret, SecretIfLast, Setting};
     let lowercase = path.to_ascii_lowercase();
     let mut words = split_words(path, &lowercase);
-    let (mut previous, mut rest) = (("", 0), words.as_mut_slice());
+    let mut previous = ("", 0);
+    let mut rest = words.as_mut_slice();
     while let [word, after @ ..] = rest {
         // `redis-key` is a lookup key, but `redis.key` may be the key to Redis.
         let is_apart = previous.1 != word.segment_end && word.text == "key";
         word.meaning =
             meaning_in_context(if is_apart { "" } else { previous.0 }, word, after.first());
-        (previous, rest) = ((word.text, word.segment_end), after);
+        previous = (word.text, word.segment_end);
+        rest = after;
     }
     if let Some(end) = secret_collection(path, &words) {
         return Some(end);

@@ -283,7 +283,8 @@ pub(crate) fn compare(
     caller: &Caller,
     [before, after]: &[SelectedVersion<Masked>; 2],
 ) -> Result<ContentDiff, VersionError> {
-    let (old, new) = (before.content(state)?, after.content(state)?);
+    let old = before.content(state)?;
+    let new = after.content(state)?;
     if before.key == after.key {
         return Ok(diff(
             state,
@@ -305,7 +306,8 @@ pub(crate) fn compare_revealed(
     auditor: &RevealAuditor<'_>,
     [before, after]: &[SelectedVersion<Read>; 2],
 ) -> Result<ContentDiff, VersionError> {
-    let (old, new) = (before.content(state)?, after.content(state)?);
+    let old = before.content(state)?;
+    let new = after.content(state)?;
     if before.key != after.key {
         auditor.record(state, &after.key);
     }

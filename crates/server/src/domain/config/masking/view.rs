@@ -85,7 +85,8 @@ struct ViewEntry {
 
 impl ViewEntry {
     fn new(flat: &FlatContent<'_>, value: &FlatValue<'_>, concealment: Concealment<'_>) -> Self {
-        let (mut path, written) = (value.path.clone(), value.scalar.written.to_string());
+        let mut path = value.path.clone();
+        let written = value.scalar.written.to_string();
         let (shown, secret) = match concealment {
             Concealment::Nothing => (written, None),
             Concealment::Credentials(CredentialUrl { scheme, user_info, address, tail }) => {
@@ -234,7 +235,8 @@ impl MaskedView {
             .map(|(_, value)| *value)
             .collect();
         for entry in self.entries.iter_mut().filter(|it| it.secret.is_none()) {
-            let (at, value) = (&entry.at, entry.shown.as_str());
+            let at = &entry.at;
+            let value = entry.shown.as_str();
             let is_secret = match comparison {
                 SecretComparison::Denied => paths.contains(at),
                 SecretComparison::Allowed => {
@@ -253,7 +255,8 @@ impl MaskedView {
     /// Returns the text as the second side of a diff, in which a changed secret has a mark. An
     /// unchanged one has the same line as in `before`.
     pub(crate) fn text_after(&self, before: &Self, comparison: SecretComparison) -> String {
-        let (old, new) = (before.secrets(), self.secrets());
+        let old = before.secrets();
+        let new = self.secrets();
         let mark = |at, parts| match (old.get(at), comparison) {
             (None, _) => "",
             (Some(_), SecretComparison::Denied) => " (not compared)",

@@ -40,7 +40,9 @@ pub(crate) async fn check(
     let invalid = |text| OperationError::Invalid { part: 0, text };
     let bytes = content.len();
     if memchr::memmem::find(content, b":masked").is_some() {
-        let (state, config, content) = (node.store().snapshot(), key.clone(), content.clone());
+        let state = node.store().snapshot();
+        let config = key.clone();
+        let content = content.clone();
         let is_view = move || is_masked_view(&state, &config, &content);
         if WORK_QUEUE.run(WorkClass::Write, bytes, LARGE_MEMORY, is_view).await? {
             return Err(invalid(format!(

@@ -18,7 +18,8 @@ pub(super) fn differences<'a>(source: &'a KeyedText, target: &'a KeyedText) -> V
     };
     let mut removed = target.in_order();
     removed.retain(|(key, _)| only_in(target, source, key));
-    let (mut named, mut filled) = (Vec::new(), BTreeSet::new());
+    let mut named = Vec::new();
+    let mut filled = BTreeSet::new();
     for (key, value) in source.in_order() {
         if target.values.get(key) == Some(value) {
             continue;

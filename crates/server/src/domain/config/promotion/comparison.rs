@@ -139,7 +139,8 @@ impl TextComparison<'_> {
         groups: &[KeyGroup<'_>],
         plan: &mut PromotionPlan,
     ) {
-        let ([source, target], text) = (sides, plan.content.as_deref().unwrap_or(self.source));
+        let [source, target] = sides;
+        let text = plan.content.as_deref().unwrap_or(self.source);
         let Ok(mut keyed) = source.keyed.reparse(text) else { return };
         keyed.adopt_spellings(&target.keyed);
         if plan.content.is_some() {
@@ -240,7 +241,8 @@ impl TextComparison<'_> {
         groups: &[KeyGroup<'_>],
         changes: &[KeyChange],
     ) -> Result<Option<String>, PromotionObstacle> {
-        let ([source, target], mut keys) = (sides, Vec::<&ProfileKey>::new());
+        let [source, target] = sides;
+        let mut keys = Vec::<&ProfileKey>::new();
         for (group, change) in groups.iter().zip(changes).filter(|(_, it)| it.is_selected) {
             if source.parts(group).any(|it| it.text.contains(PLACEHOLDER)) {
                 return Err(PromotionObstacle::Placeholder(change.key.clone()));
@@ -263,7 +265,8 @@ impl TextComparison<'_> {
             PlanVisibility::Revealed => false,
         };
         let (before, after) = if is_masked {
-            let ([_, target], mut result) = (sides, self.view(self.rules, content));
+            let [_, target] = sides;
+            let mut result = self.view(self.rules, content);
             sides.iter().for_each(|it| result.hide_secrets_of(&it.view, SecretComparison::Allowed));
             let after = result.text_after(&target.view, SecretComparison::Allowed);
             (self.target.map(|_| target.view.text()), after)
@@ -278,7 +281,8 @@ impl TextComparison<'_> {
 /// Entry point of the fuzz target `promotion`. The input is a source and a target, separated by a
 /// zero byte. Planning never panics, and promoting every change leaves none.
 pub fn fuzz(bytes: &[u8]) {
-    let (input, rules) = (String::from_utf8_lossy(bytes), &SecretRules::default());
+    let input = String::from_utf8_lossy(bytes);
+    let rules = &SecretRules::default();
     let (source, target) = input.split_once('\0').map_or((&*input, None), |(a, b)| (a, Some(b)));
     let keys = Some(vec!["*".to_owned()]);
     let all = KeySelection { keys, include_secrets: true, prune: true, exclude: Vec::new() };

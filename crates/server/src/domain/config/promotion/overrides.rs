@@ -17,11 +17,13 @@ pub(super) struct OverridableNames {
 
 impl OverridableNames {
     pub(super) fn new(source: &KeyedText, target: &KeyedText) -> Self {
-        let (mut by_default, mut by_profile) = (HashSet::new(), HashSet::new());
+        let mut by_default = HashSet::new();
+        let mut by_profile = HashSet::new();
         let last_default = target.profiles.iter().rposition(String::is_empty);
         for (key, value) in &target.values {
             let names = names(target.format, &key.path);
-            let (is_default, shared) = (key.profile.is_empty(), source.values.get(key));
+            let is_default = key.profile.is_empty();
+            let shared = source.values.get(key);
             // A default overrides another spelling of itself, and the profiles above its document.
             let is_above = last_default.is_some_and(|it| value.document < it);
             if is_default && shared.is_none() || !is_default && is_above {

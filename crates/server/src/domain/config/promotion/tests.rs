@@ -20,7 +20,8 @@ fn plan_with(
     target: &str,
     selection: &KeySelection,
 ) -> PromotionPlan {
-    let (rules, visibility) = (&SecretRules::default(), PlanVisibility::Unrestricted);
+    let rules = &SecretRules::default();
+    let visibility = PlanVisibility::Unrestricted;
     let target = Some(target).filter(|it| !it.is_empty());
     let comparison =
         TextComparison { format, source, target, rules, target_rules: rules, visibility };
@@ -116,7 +117,8 @@ fn documents_are_matched_by_profile() {
 
 #[test]
 fn aliases_are_kept_or_expanded() {
-    let [source, target] = ["d: &d\n  x: 1\ns:\n  <<: *d\n", "d: &e\n  x: 9\ns:\n  <<: *e\n"];
+    let source = "d: &d\n  x: 1\ns:\n  <<: *d\n";
+    let target = "d: &e\n  x: 9\ns:\n  <<: *e\n";
     check(
         Yaml,
         &[
@@ -247,7 +249,8 @@ fn key_that_may_override_another_profile_needs_selection() {
         }
     }
     let profile = "spring.profiles: x\nb: 9\n";
-    let [first, last] = [format!("a: 1\n---\n{profile}"), format!("{profile}---\na: 1\n")];
+    let first = format!("a: 1\n---\n{profile}");
+    let last = format!("{profile}---\na: 1\n");
     check(
         Yaml,
         &[

@@ -61,7 +61,8 @@ impl RecordedStore {
     fn apply_at(&mut self, revision: Revision, command: Command) -> Revision {
         self.now += TICK_MS;
         let mut guard = self.store.apply();
-        let (id, time) = (ProposalId::default(), Timestamp::at(self.now));
+        let id = ProposalId::default();
+        let time = Timestamp::at(self.now);
         guard.proposal(revision, &Proposal { id, time, command });
         guard.set_applied(1, revision.0 - 1, revision);
         self.states.insert(revision, configs(&guard.snapshot()));
@@ -113,8 +114,10 @@ impl RecordedStore {
     ) -> Result<RestorePlan, InvalidTarget> {
         let namespace = namespace.map(|id| NamespaceId::parse_or_public(id).unwrap());
         let scope = RestoreScope { namespace, group: None, prunes: true };
-        let (state, guard) = (self.store.snapshot(), CancelGuard::default());
-        let (caller, now) = (Caller::unrestricted(), LogTime(self.now));
+        let state = self.store.snapshot();
+        let guard = CancelGuard::default();
+        let caller = Caller::unrestricted();
+        let now = LogTime(self.now);
         plan::plan(&state, &caller, &scope, target, now, &guard.cancellation())
     }
 
@@ -245,7 +248,8 @@ fn perform(recorded: &mut RecordedStore, step: &HistoryStep) {
             recorded.apply(Command::RaiseLevel { level });
         }
         HistoryStep::Reload => {
-            let (state, mut builder) = (recorded.store.snapshot(), StateBuilder::default());
+            let state = recorded.store.snapshot();
+            let mut builder = StateBuilder::default();
             state.rows().for_each(|row| builder.row(row.unwrap()).unwrap());
             recorded.store = Store::new(builder.finish(&state.header_record()).unwrap());
             assert_eq!(recorded.store.snapshot().hash(), state.hash());
@@ -281,7 +285,8 @@ fn restore_matches_model_or_reports_unknown_for_random_histories() {
                     }
                     planned => planned.unwrap(),
                 };
-                let (restored, model) = (recorded.restored(&plan), &recorded.states[&revision]);
+                let restored = recorded.restored(&plan);
+                let model = &recorded.states[&revision];
                 let is_complete = plan.revision >= plan.complete_from;
                 let is_exact = is_complete && plan.unknown.is_empty();
                 prop_assert!(

@@ -57,7 +57,8 @@ impl BoundedSchema {
         document: &Value,
         budget: &mut ValidationBudget,
     ) -> Result<(), SchemaViolation> {
-        let (validator, metered) = (&self.validator, Metered(document));
+        let validator = &self.validator;
+        let metered = Metered(document);
         budget.max_text_bytes = self.max_text_bytes;
         if within(budget, || validator.is_valid(metered))? {
             return Ok(());
@@ -97,7 +98,8 @@ fn charge_pattern(pattern: &str, memory: &mut SchemaMemory) -> Result<usize, Sch
         return Err(SchemaLimit::Pattern(MAX_PATTERN_BYTES));
     }
     memory.charge(PATTERN_CACHE_BYTES)?;
-    let (schema, mut size) = (json!({"pattern": pattern}), 0);
+    let schema = json!({"pattern": pattern});
+    let mut size = 0;
     for limit in PATTERN_SIZES {
         // The engine compiles a pattern in both directions.
         memory.charge(2 * (limit - size))?;

@@ -186,7 +186,8 @@ impl SchemaGraph {
         let registry = Registry::new().draft(draft).retrieve_known_draft_meta_schemas(true);
         let registry = registry.add(base.as_str(), root)?.prepare()?;
         let mut pending = vec![(schema, registry.resolver(base), draft, SchemaLink::Member, 0)];
-        let (mut path, mut seen) = (Vec::<(&Value, usize)>::new(), HashMap::new());
+        let mut path = Vec::<(&Value, usize)>::new();
+        let mut seen = HashMap::new();
         while let Some((value, mut resolver, draft, link, depth)) = pending.pop() {
             self.leave(&mut path, depth)?;
             let draft = draft.detect(value);
@@ -195,7 +196,8 @@ impl SchemaGraph {
             }
             let scope: String = resolver.dynamic_scope().iter().map(|it| it.as_str()).collect();
             memory.charge(scope.len())?;
-            let (new, key) = (self.nodes.len(), (std::ptr::from_ref(value), scope));
+            let new = self.nodes.len();
+            let key = (std::ptr::from_ref(value), scope);
             let cycle = path.iter().find(|(ancestor, _)| std::ptr::eq(*ancestor, value));
             let index = cycle.map_or_else(|| *seen.entry(key).or_insert(new), |(_, index)| *index);
             if let Some(parent) = path.last().and_then(|(_, parent)| self.nodes.get_mut(*parent)) {

@@ -297,7 +297,8 @@ fn json_hidden_in_yaml_is_rejected() {
 
 #[test]
 fn strict_rules_check_only_syntax_by_extension() {
-    let (strict, well_formed) = (r#"{"strict": true}"#, r#"{"wellFormed": ["yaml"]}"#);
+    let strict = r#"{"strict": true}"#;
+    let well_formed = r#"{"wellFormed": ["yaml"]}"#;
     for (rules, data_id, kind, content, is_accepted) in [
         (strict, "a.YML", "", "a: [1", false),
         (strict, "a.xml", "unset", "<a", false),

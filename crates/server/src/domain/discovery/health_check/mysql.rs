@@ -116,7 +116,8 @@ async fn authenticate(
             [ERROR, ..] => return Some(false),
             [SWITCH, request @ ..] => {
                 let mut parts = request.splitn(2, |byte| *byte == 0);
-                let (method, data) = (parts.next()?, parts.next().unwrap_or_default());
+                let method = parts.next()?;
+                let data = parts.next().unwrap_or_default();
                 challenge = data.strip_suffix(&[0]).unwrap_or(data).to_vec();
                 password::scramble(method, password, &challenge)
             }
@@ -140,7 +141,8 @@ async fn query(
     if let kind @ (OK | ERROR) = *receive(stream).await?.1.first()? {
         return Some(kind == OK);
     }
-    let (mut has_columns, mut is_read_only) = (false, false);
+    let mut has_columns = false;
+    let mut is_read_only = false;
     loop {
         match receive(stream).await?.1.as_slice() {
             [ERROR, ..] => return Some(false),
@@ -224,7 +226,9 @@ mod tests {
 
     #[tokio::test]
     async fn login_and_statement_decide_health() {
-        let (ok, error, eof): (&[u8], &[u8], &[u8]) = (&[OK], &[ERROR], &[EOF]);
+        let ok: &[u8] = &[OK];
+        let error: &[u8] = &[ERROR];
+        let eof: &[u8] = &[EOF];
         let result = |row: &'static [u8]| vec![ok, &[2], b"\x03def", b"\x03def", eof, row, eof];
         let login = MysqlLogin { user: "u", password: "p", statement: Some("select 1") };
         let run = async |input: &[u8]| {

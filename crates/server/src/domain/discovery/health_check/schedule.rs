@@ -89,11 +89,8 @@ impl CheckState {
             CheckResult::HardFailure => intervals.max,
             CheckResult::Skipped => return None,
         };
-        #[expect(
-            clippy::cast_precision_loss,
-            reason = "the values are a few thousand milliseconds"
-        )]
-        let (old, new) = (self.delay_ms as f32, took_ms as f32);
+        let old = self.delay_ms as f32;
+        let new = took_ms as f32;
         let next = Duration::from_secs_f32(
             (intervals.factor * old + (1.0 - intervals.factor) * new).clamp(0.0, 600_000.0)
                 / 1000.0,
@@ -240,7 +237,8 @@ mod tests {
 
     #[test]
     fn instances_are_checked_when_due() {
-        let (mut state, mut schedule) = (State::default(), Schedule::default());
+        let mut state = State::default();
+        let mut schedule = Schedule::default();
         let names = [80, 81].map(|port| change(&mut state, port, true));
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
@@ -297,7 +295,9 @@ mod tests {
         ]
         .map(&mut note)
         .into();
-        let (no, ill, well) = (None, Some(false), Some(true));
+        let no = None;
+        let ill = Some(false);
+        let well = Some(true);
         assert_eq!(actual, [no, no, no, no, no, no, ill, no, no, well, ill]);
         assert!((1000..=5000).contains(&check.delay_ms));
     }

@@ -142,7 +142,8 @@ mod tests {
     #[test]
     fn replacement_is_encoded_with_a_released_cause() {
         let address = InstanceAddress { ip: "10.0.0.1".into(), port: 80, cluster: "c".into() };
-        let (effect, cause) = (ChangeEffect::Removed, ChangeCause::Replaced);
+        let effect = ChangeEffect::Removed;
+        let cause = ChangeCause::Replaced;
         let entry = JournalEntry { time_ms: 1, address, client: None, effect, cause };
         let event = serde_json::json!(ServiceEvent::from(entry));
         assert!(event["cause"] == "deregistered" && event["isReplaced"] == true, "{event}");

@@ -30,7 +30,8 @@ pub(super) struct TimelineFile {
 impl TimelineFile {
     /// Reads the intact events of the file. Blocks.
     pub(super) fn open(directory: &Path) -> (Self, EventHistory) {
-        let (path, mut content) = (directory.join(FILE_NAME), Vec::new());
+        let path = directory.join(FILE_NAME);
+        let mut content = Vec::new();
         let read = File::open(&path)
             .and_then(|file| file.take(MAX_FILE_BYTES as u64).read_to_end(&mut content));
         let error = read.err().filter(|error| error.kind() != io::ErrorKind::NotFound);

@@ -83,7 +83,8 @@ struct ServiceHistory {
 impl ServiceHistory {
     /// Removes all but the newest `count` events, and returns the bytes that this frees.
     fn keep_newest(&mut self, count: usize) -> usize {
-        let (excess, mut freed) = (self.events.len().saturating_sub(count), 0);
+        let excess = self.events.len().saturating_sub(count);
+        let mut freed = 0;
         for event in self.events.drain(..excess) {
             self.trimmed_ms = self.trimmed_ms.max(Some(event.time_ms));
             freed += event.line.len();
@@ -110,7 +111,9 @@ pub(super) struct EventHistory {
 
 impl EventHistory {
     pub(super) fn push(&mut self, service: ServiceKey, event: ServiceEvent) {
-        let (time_ms, kind, turnover) = (event.time_ms, event.kind, event.turnover());
+        let time_ms = event.time_ms;
+        let kind = event.kind;
+        let turnover = event.turnover();
         let line = TimelineLine::Event(service.clone(), Box::new(event)).encode();
         self.unsaved.push_str(&line);
         self.insert(service, EncodedEvent { time_ms, kind, turnover, line: line.into() });
@@ -225,7 +228,9 @@ impl EventHistory {
         for line in text.split_inclusive('\n') {
             match serde_json::from_str(line).ok().filter(|_| line.ends_with('\n')) {
                 Some(TimelineLine::Event(service, event)) => {
-                    let (time_ms, kind, turnover) = (event.time_ms, event.kind, event.turnover());
+                    let time_ms = event.time_ms;
+                    let kind = event.kind;
+                    let turnover = event.turnover();
                     self.insert(
                         service,
                         EncodedEvent { time_ms, kind, turnover, line: line.into() },
@@ -295,8 +300,8 @@ mod tests {
 
     #[test]
     fn retired_services_do_not_trim_another_namespace() {
-        let (mut history, other) =
-            (EventHistory::default(), ServiceKey::new("pay", "G", "s").unwrap());
+        let mut history = EventHistory::default();
+        let other = ServiceKey::new("pay", "G", "s").unwrap();
         (0..100).for_each(|time| history.push(other.clone(), event(ChangeEffect::Removed, time)));
         for time in 100..3000 {
             history.push(service(&time.to_string()), event(ChangeEffect::Removed, time));

@@ -56,7 +56,8 @@ pub(crate) async fn list(
         SERVICE_EVENTS.query_all(&naming.node, ServiceKey::clone(key)),
         failed_starts::find(naming, |it| caller.can(it, Action::Read))
     );
-    let (mut events, mut gaps) = (Vec::new(), TimelineGaps::default());
+    let mut events = Vec::new();
+    let mut gaps = TimelineGaps::default();
     for response in responses {
         events.extend(response.events);
         gaps.merge(response.gaps);
@@ -102,7 +103,8 @@ pub(crate) async fn list(
 /// Returns the announced outages and recoveries, and the outage that awaits its announcement.
 async fn outage_events(naming: &Naming, key: &ServiceKey) -> Vec<ServiceEvent> {
     let current = outages::find(naming, key).map(|outage| outage.to_event(key));
-    let (state, service) = (naming.node.store().snapshot(), key.clone());
+    let state = naming.node.store().snapshot();
+    let service = key.clone();
     let announced = spawn_blocking(move || ring::service_events(&state, &service));
     let mut all = announced.await.unwrap_or_default();
     all.extend(current);

@@ -87,8 +87,8 @@ pub(super) async fn find(node: &Node, incidents: Vec<Incident>) -> ReceiptLookup
     let with_persistent = incidents.iter().any(|it| it.channel.is_none());
     let method = ProcessSearch::Indexed { with_persistent };
     let survey = search(node, addresses, method, Instant::now() + PEER_TIMEOUT).await;
-    let (is_isolated, state) =
-        (survey.silent_nodes >= survey.responding_nodes, node.store().snapshot());
+    let is_isolated = survey.silent_nodes >= survey.responding_nodes;
+    let state = node.store().snapshot();
     let events = spawn_blocking(move || match_receipts(&state, &incidents, &survey.processes));
     ReceiptLookup { events: events.await.unwrap_or_default(), is_isolated }
 }

@@ -19,7 +19,8 @@ pub(super) const fn may_be_move(event: &ServiceEvent) -> bool {
 
 fn instance_change(event: &ServiceEvent) -> Option<(InstanceAddress, ChangeEffect)> {
     let ServiceEventKind::Instance(effect) = event.kind else { return None };
-    let (ip, cluster) = (event.ip.as_deref()?.into(), event.cluster.as_deref()?.into());
+    let ip = event.ip.as_deref()?.into();
+    let cluster = event.cluster.as_deref()?.into();
     Some((InstanceAddress { ip, port: event.port?, cluster }, effect))
 }
 

@@ -87,7 +87,8 @@ impl Leases {
     /// Creates or renews a lease. The capacity for subscriptions bounds their number.
     pub(super) fn renew(&mut self, key: &LeaseKey, list: LeasedList, now: Instant) {
         if let Some(lease) = self.leases.get_mut(key) {
-            (lease.list, lease.renewed_at) = (list, now);
+            lease.list = list;
+            lease.renewed_at = now;
             return;
         }
         let next = now + FIRST_PUSH_DELAY;

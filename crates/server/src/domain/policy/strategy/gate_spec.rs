@@ -164,7 +164,8 @@ impl GateFields<'_> {
 
     fn prometheus(&self) -> Result<GateSpec, InvalidGate> {
         self.allow_only(&["endpoint", "query", "min", "max"])?;
-        let (endpoint, query) = (self.endpoint()?, self.query()?);
+        let endpoint = self.endpoint()?;
+        let query = self.query()?;
         let min: Option<f64> = self.optional("min", "a number")?;
         let max: Option<f64> = self.optional("max", "a number")?;
         match (min, max) {

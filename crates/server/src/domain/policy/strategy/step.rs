@@ -85,7 +85,8 @@ pub(crate) fn cohort_rule(
     threshold: Option<u64>,
     selected: &[String],
 ) -> RolloutRule {
-    let (mut addresses, mut labels) = (selected.to_vec(), Vec::new());
+    let mut addresses = selected.to_vec();
+    let mut labels = Vec::new();
     for step in steps.iter().take(entered) {
         match &step.selector {
             StepSelector::Addresses(listed) => addresses.extend_from_slice(listed),

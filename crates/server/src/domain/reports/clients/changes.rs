@@ -36,7 +36,8 @@ fn is_update(used: &ItemUse) -> bool {
 
 impl HarmfulChanges {
     pub(super) async fn find_syntax_errors(&mut self, node: &Node, reports: &[NodeClients]) {
-        let (mut updated, mut parsed) = (HashSet::new(), 0);
+        let mut updated = HashSet::new();
+        let mut parsed = 0;
         for report in reports {
             let uses = report.item_lists.iter().flatten().filter(|it| is_update(it));
             updated.extend(uses.filter_map(|it| Some(&report.items.get(it.item)?.name)));

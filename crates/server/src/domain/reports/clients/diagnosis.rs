@@ -102,8 +102,10 @@ impl<'a> RequestPattern<'a> {
         changes: &HarmfulChanges,
         suggester: &mut Suggester,
     ) -> ClientItem {
-        let (name, mut suggestion) = (&reported.name, None);
-        let (item, is_running) = (name.clone(), self.phase == ClientPhase::Running);
+        let name = &reported.name;
+        let mut suggestion = None;
+        let item = name.clone();
+        let is_running = self.phase == ClientPhase::Running;
         let is_absent = used.status == ItemStatus::Absent;
         let is_service = name.kind == ClientItemKind::Service;
         let is_library = is_dubbo(name) || is_library_config(name);

@@ -48,7 +48,8 @@ impl ClientFilter {
     }
 
     pub(super) fn matches(&self, group: &ClientGroup) -> bool {
-        let (name, identity) = (&*group.name, &group.identity);
+        let name = &*group.name;
+        let identity = &group.identity;
         let addresses =
             || group.channels.iter().flat_map(|it| it.addresses()).chain([&*identity.address]);
         let has_address = |filter: &str| match parse_address(filter) {
@@ -59,8 +60,8 @@ impl ClientFilter {
             // `1.4` selects 1.4.8, but neither 1.1.4 nor 1.40.
             let (language, version) = filter.rsplit_once(' ').unwrap_or(("", filter));
             if version.starts_with(|it: char| it.is_ascii_digit()) && !version.contains('*') {
-                let (label, prefix) =
-                    (group.sdk() + ".", format!("{}.", version.trim_end_matches('.')));
+                let label = group.sdk() + ".";
+                let prefix = format!("{}.", version.trim_end_matches('.'));
                 return name_filter::matches(language, &label)
                     && label
                         .to_lowercase()

@@ -132,7 +132,8 @@ pub(super) fn group(
     credentials: &CredentialIndex,
     suggester: &mut Suggester,
 ) -> Vec<ClientGroup> {
-    let (mut clients, mut last_starts) = (HashMap::<_, Vec<_>>::new(), HashMap::new());
+    let mut clients = HashMap::<_, Vec<_>>::new();
+    let mut last_starts = HashMap::new();
     for process in processes {
         if process.channels.iter().any(|it| !it.uses.is_empty()) {
             let last = last_starts.entry(process.identity.clone()).or_insert(None);
@@ -143,7 +144,9 @@ pub(super) fn group(
         clients.entry(process.client_id()).or_default().push(process);
     }
     // Replicas share their item lists, so each combination is diagnosed once.
-    let (now_ms, mut diagnosed, mut groups) = (clock::unix_ms(), HashMap::new(), Vec::new());
+    let now_ms = clock::unix_ms();
+    let mut diagnosed = HashMap::new();
+    let mut groups = Vec::new();
     for (id, mut all) in clients {
         all.sort_by_cached_key(|it| ProcessEnd::new(it).map(|end| Reverse(end.time_ms)));
         let processes = all

@@ -126,7 +126,8 @@ impl Suggester {
             return None;
         }
         let candidates = self.candidates(&normalized(&missing.name));
-        let (count, intended) = (candidates.len(), self.intended_namespace(&missing.namespace));
+        let count = candidates.len();
+        let intended = self.intended_namespace(&missing.namespace);
         let ranked = candidates.into_iter().filter_map(|item| {
             Some((compare(missing, item, intended)?, item.name != missing.name, item))
         });

@@ -74,7 +74,8 @@ fn unreachable(status: &Status, code: AlarmCode) -> RaisedAlarm {
         ("Writes continue", "replace or remove the member")
     };
     let count = status.members.iter().filter(|member| !member.is_reachable).count();
-    let (local, total) = (&status.local_member.http, status.members.len());
+    let local = &status.local_member.http;
+    let total = status.members.len();
     RaisedAlarm {
         code,
         condition: format!("{local} cannot reach {count} of the {total} members. {effect}"),

@@ -182,7 +182,8 @@ impl ProblemReport {
         match self.incomplete.iter_mut().find(|gap| gap.reason == reason) {
             Some(gap) => gap.checks.extend(checks),
             None => {
-                let (checks, message) = (checks.to_vec(), reason.message());
+                let checks = checks.to_vec();
+                let message = reason.message();
                 self.incomplete.push(CheckGap { checks, reason, message });
             }
         }
@@ -194,7 +195,8 @@ impl ProblemReport {
         let ranked = self.problems.into_iter().enumerate().collect();
         let mut ranked: Vec<_> =
             in_turns(ranked, |(_, it): &(_, Problem)| (it.code.clone(), it.namespace())).collect();
-        let (total, mut counts) = (ranked.len(), BTreeMap::<String, usize>::new());
+        let total = ranked.len();
+        let mut counts = BTreeMap::<String, usize>::new();
         ranked.retain(|(_, problem)| {
             let count = counts.entry(problem.code.clone()).or_default();
             *count += 1;

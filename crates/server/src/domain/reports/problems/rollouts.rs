@@ -34,8 +34,10 @@ fn is_superseded(state: &State, stored: &StoredRollout) -> bool {
 
 fn problem(rollout: Rollout, now: u64) -> Option<Problem> {
     let Rollout { id, namespace, changes, progress, cause, updated, unrecovered, .. } = rollout;
-    let (state, unrecovered) = (progress.state, unrecovered.unwrap_or_default());
-    let (cause, change) = (cause?, changes.into_iter().next()?);
+    let state = progress.state;
+    let unrecovered = unrecovered.unwrap_or_default();
+    let cause = cause?;
+    let change = changes.into_iter().next()?;
     let is_paused = progress.state == RolloutState::Paused;
     let decide = format!(
         "Run `quorate rollout resume {id}` or `quorate rollout abort {id}`. Until the rollout ends, \
@@ -66,7 +68,8 @@ fn problem(rollout: Rollout, now: u64) -> Option<Problem> {
     } else {
         return None;
     };
-    let (group, data_id) = (change.group, change.data_id);
+    let group = change.group;
+    let data_id = change.data_id;
     Some(Problem {
         code: code.to_owned(),
         severity: ProblemSeverity::Warning,
@@ -105,7 +108,8 @@ mod tests {
             };
             let cause = Some(RolloutCause::new(CauseCode::User, "Paused."));
             let mut rollout = Rollout { changes: vec![change], cause, ..Rollout::default() };
-            (rollout.progress.state, rollout.progress.pause) = (RolloutState::Paused, Some(pause));
+            rollout.progress.state = RolloutState::Paused;
+            rollout.progress.pause = Some(pause);
             problem(rollout, now).map(|problem| problem.code)
         };
         assert_eq!(code(PauseReason::GateUnknown, 0).as_deref(), Some("rollout_stalled"));

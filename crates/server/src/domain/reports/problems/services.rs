@@ -25,7 +25,8 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
     let counts = OutageCounts::new(&tracked);
     let down: Vec<_> = tracked.into_iter().filter(is_listed).collect();
     let is_cut = down.iter().any(|it| !counts.has_room(&Tenant::namespace(it.namespace()), 0));
-    let (owned_node, namespace) = (node.clone(), namespace.map(str::to_owned));
+    let owned_node = node.clone();
+    let namespace = namespace.map(str::to_owned);
     // Each query can wait for a silent node, so they run together.
     let find_unhealthy = async {
         let scan = blocking::run(move || {
@@ -72,7 +73,8 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
         SuspectChange::received(&state, &key.filter(may_read)?, receipt.revision, receipt.time_ms)
     };
     let problems = activities.iter().filter_map(|(key, activity)| {
-        let (service, outage) = (service_records::snapshot(node, key), outages::find(naming, key));
+        let service = service_records::snapshot(node, key);
+        let outage = outages::find(naming, key);
         if outage.is_none() && !service.instances.iter().any(Instance::is_serving) {
             return None;
         }
@@ -100,7 +102,9 @@ fn service_problem(
         "Check the application's log and start it again. If the service is retired, delete it.";
     const RESTORE: &str =
         "Give the application a valid credential, or restore its user's permission.";
-    let (verdict, cause, subscribers) = (facts.verdict()?, facts.last_cause, facts.callers);
+    let verdict = facts.verdict()?;
+    let cause = facts.last_cause;
+    let subscribers = facts.callers;
     let [namespace, group, name] = [key.namespace(), key.group(), key.name()].map(str::to_owned);
     let path = format!("{namespace}/{group}/{name}");
     let zero_weight =
@@ -156,7 +160,8 @@ fn service_problem(
 }
 
 fn start_problem(failing: &FailingProgram) -> Problem {
-    let (path, change) = (failing.key.parts().join("/"), Box::new(failing.change.clone()));
+    let path = failing.key.parts().join("/");
+    let change = Box::new(failing.change.clone());
     let addresses = Vec::from_iter(failing.addresses.clone());
     Problem {
         code: "start_failing".to_owned(),

@@ -233,7 +233,8 @@ impl SimulatedFleet {
             }
             return;
         }
-        let (pods, desired) = (self.pods_of(service), self.desired[service]);
+        let pods = self.pods_of(service);
+        let desired = self.desired[service];
         let (mut old, new): (Vec<_>, Vec<_>) = pods.iter().partition(|it| self.pods[**it].is_old);
         let surge = if old.is_empty() { 0 } else { desired.div_ceil(4) };
         let missing = (desired + surge).saturating_sub(pods.len());
@@ -257,7 +258,9 @@ impl SimulatedFleet {
         let address = is_replaced.then(|| self.new_address());
         let pod = &mut self.pods[index];
         let backoff = if pod.exits == 0 { 1 } else { (5 << pod.exits.min(6)).min(300) };
-        (pod.exits, pod.updated_at, pod.is_selected) = (pod.exits + 1, None, None);
+        pod.exits += 1;
+        pod.updated_at = None;
+        pod.is_selected = None;
         pod.address = address.unwrap_or_else(|| pod.address.clone());
         let restart_at = match restart {
             RestartPolicy::Never => u64::MAX,

@@ -165,7 +165,8 @@ impl FleetScenario {
         let is_config_shared = random.percent(50);
         let service = |index| {
             let sizes = [1..2, 2..4, 2..4, 4..10, 4..10, 10..40, 10..40, 40..201];
-            let (size, is_named) = (sizes[random.index(0..8)].clone(), random.percent(20));
+            let size = sizes[random.index(0..8)].clone();
+            let is_named = random.percent(20);
             ServiceProfile {
                 pods: random.index(size),
                 config: if is_config_shared { 0 } else { index },
@@ -305,7 +306,8 @@ fn background(random: &mut FleetRandom, services: usize) -> Vec<(u64, Background
     let mut events: Vec<_> =
         events.into_iter().map(|event| (random.within(START - 60..START + 900), event)).collect();
     if random.percent(10) {
-        let (service, at) = (random.index(0..services), random.within(START..START + 900));
+        let service = random.index(0..services);
+        let at = random.within(START..START + 900);
         events.push((at, BackgroundEvent::Scale(service, random.index(120..201))));
         events.push((at + random.within(100..300), BackgroundEvent::Scale(service, 100)));
     }

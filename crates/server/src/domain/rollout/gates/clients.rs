@@ -135,7 +135,8 @@ impl ClientsGate {
 
     fn record(&mut self, sample: &ClientSample, step: WatchedStep<'_>) {
         if self.baseline.date == 0 {
-            (self.baseline.date, self.previous_ms) = (sample.date, sample.date);
+            self.baseline.date = sample.date;
+            self.previous_ms = sample.date;
         }
         let mut rosters = std::mem::take(&mut self.rosters).into_iter();
         for (index, config) in sample.configs.iter().enumerate() {

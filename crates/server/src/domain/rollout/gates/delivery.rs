@@ -19,7 +19,8 @@ pub(super) fn count(sample: &ClientSample, rule: &RolloutRule) -> ClientsByVersi
         let most = outdated.entry(address).or_default();
         *most = listeners.outdated_in(rule, address).max(*most);
     }
-    let (total, cohort) = (outdated.len(), outdated.values().flatten().count());
+    let total = outdated.len();
+    let cohort = outdated.values().flatten().count();
     let updated = outdated.values().filter(|it| **it == Some(0)).count();
     ClientsByVersion { total, cohort, updated, previous: total - updated }
 }
@@ -45,7 +46,8 @@ pub(super) fn evaluate(clients: &ApplicationClients<'_>, is_spared: bool) -> Opt
         let updated = clients.listening().filter(|it| it.is_delivered).count();
         return Some(progress(updated, cohort)).filter(|it| it.status != GateStatus::Pass);
     }
-    let (wanted, present) = (clients.wanted.filter(|it| *it > 0)?, clients.listening().count());
+    let wanted = clients.wanted.filter(|it| *it > 0)?;
+    let present = clients.listening().count();
     let address = &clients.listening().next()?.client.identity.address;
     let is_shared = clients.listening().all(|it| it.client.identity.address == *address);
     let is_untested = clients.all.iter().all(|it| it.received_ms.is_none());

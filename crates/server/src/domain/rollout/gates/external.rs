@@ -116,7 +116,8 @@ impl ExternalGate {
         };
         let needs_more = self.good_in_a_row < required || !self.in_flight.is_empty();
         if needs_more && result.status == GateStatus::Pass {
-            (result.status, result.code) = (GateStatus::Unknown, GateCode::Waiting);
+            result.status = GateStatus::Unknown;
+            result.code = GateCode::Waiting;
             result.message.push_str(" Waiting for the next response.");
         }
         result
@@ -140,7 +141,8 @@ impl ExternalGate {
         let mut result = GateResult::new(self.result.kind, code, message);
         match result.status {
             GateStatus::Pass => {
-                (self.good, self.good_in_a_row) = (self.good + 1, self.good_in_a_row + 1);
+                self.good += 1;
+                self.good_in_a_row += 1;
                 self.bad_in_a_row = 0;
             }
             GateStatus::Unknown => {}
@@ -156,8 +158,9 @@ impl ExternalGate {
     }
 
     fn count_failure(&mut self, result: &mut GateResult) {
-        (self.bad, self.bad_in_a_row, self.good_in_a_row) =
-            (self.bad + 1, self.bad_in_a_row + 1, 0);
+        self.bad += 1;
+        self.bad_in_a_row += 1;
+        self.good_in_a_row = 0;
         let is_preflight = self.mode == CountingMode::Preflight;
         let is_frequent = 100 * self.bad >= MIN_BAD_PERCENT * (self.bad + self.good);
         let failures = if is_frequent && !is_preflight { self.bad } else { self.bad_in_a_row };
@@ -165,7 +168,8 @@ impl ExternalGate {
         if failures < FAILS_AT {
             result.status = GateStatus::Unknown;
             if !is_preflight && self.bad <= MAX_NOTES {
-                let (kind, message) = (result.kind, &result.message);
+                let kind = result.kind;
+                let message = &result.message;
                 self.notes.push(format!("The {kind} gate had a bad measurement. {message}"));
             }
         }

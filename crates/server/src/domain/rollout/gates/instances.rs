@@ -50,7 +50,9 @@ pub(crate) fn count_by_connection(
         for (address, instance) in &registered {
             let Some(instance) = healthy.get(instance) else { continue };
             if counts.healthy.len() < MAX_ADDRESSES || counts.healthy.contains_key(*address) {
-                let (service, ip, port) = (service.clone(), instance.ip.to_string(), instance.port);
+                let service = service.clone();
+                let ip = instance.ip.to_string();
+                let port = instance.port;
                 *counts.healthy.entry(String::clone(address)).or_default() += 1;
                 let all = counts.registrations.entry(String::clone(address)).or_default();
                 all.push(RegisteredInstance { service, ip, port });

@@ -29,7 +29,8 @@ impl GateMonitor {
         baseline: StepBaseline,
         mode: CountingMode,
     ) -> Self {
-        let (mut max_loss_percent, mut external) = (DEFAULT_MAX_LOSS_PERCENT, Vec::new());
+        let mut max_loss_percent = DEFAULT_MAX_LOSS_PERCENT;
+        let mut external = Vec::new();
         for gate in gates {
             let kind = match gate {
                 GateSpec::Clients { max_loss_percent: limit } => {

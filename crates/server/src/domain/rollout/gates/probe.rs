@@ -55,17 +55,19 @@ pub(crate) fn plan(
     mode: CountingMode,
 ) -> ProbePlan {
     let is_preflight = mode == CountingMode::Preflight;
-    let (mut skipped, mut sides) = (BTreeSet::new(), Vec::new());
+    let mut skipped = BTreeSet::new();
+    let mut sides = Vec::new();
     for config in &sample.configs {
         let mut registered = config.clients.iter().filter(|it| it.has_registered);
         let own_port =
             port.filter(|_| !registered.any(|it| it.end.is_none() || sample.has_lasted(it)));
         for (application, clients) in sample.applications(config) {
-            let (mut updated, mut control) = (Vec::new(), Vec::new());
+            let mut updated = Vec::new();
+            let mut control = Vec::new();
             let name = application.describe(&sample.namespace);
             for client in clients {
-                let (address, outdated) =
-                    (&client.identity.address, config.outdated_at(client, rule));
+                let address = &client.identity.address;
+                let outdated = config.outdated_at(client, rule);
                 let is_updated = outdated.is_some();
                 if outdated > Some(0) && !is_preflight || is_preflight && config.is_created {
                     continue;
@@ -119,7 +121,8 @@ pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measuremen
             Measurement::new(GateCode::NoData, "No client has the new content yet.")
         };
     }
-    let (mut applications, mut not_sent) = (BTreeMap::<&str, ApplicationProbes>::new(), None);
+    let mut applications = BTreeMap::<&str, ApplicationProbes>::new();
+    let mut not_sent = None;
     for (target, outcome) in plan.targets.iter().zip(outcomes) {
         let probes = applications.entry(&target.application).or_default();
         let side = if target.is_updated { &mut probes.updated } else { &mut probes.control };
@@ -136,7 +139,8 @@ pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measuremen
     let failing = applications.iter().filter(|(_, it)| it.updated.exceeds(TOLERATED_PERCENT));
     let is_harmed = |it: &ApplicationProbes| it.updated.is_half() && !it.control.is_half();
     if let Some((name, probes)) = failing.max_by_key(|(_, it)| is_harmed(it)) {
-        let (ClientShare { affected, of }, control) = (probes.updated, probes.control);
+        let ClientShare { affected, of } = probes.updated;
+        let control = probes.control;
         let others = match control.of {
             0 => String::new(),
             total => format!(" and {} of {total} other instances", control.affected),
@@ -158,7 +162,8 @@ pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measuremen
         0 => String::new(),
         count => format!(" {count} clients have no instance and were not probed."),
     };
-    let (healthy, total) = (all.of - all.affected, all.of);
+    let healthy = all.of - all.affected;
+    let total = all.of;
     let message = format!("{healthy} of {total} instances in the cohort are healthy.{skipped}");
     Measurement::new(GateCode::Ok, message)
 }

@@ -121,7 +121,8 @@ impl GateResult {
     }
 
     pub(crate) fn new(kind: GateKind, code: GateCode, message: impl Into<String>) -> Self {
-        let (status, message) = (code.status(), message.into());
+        let status = code.status();
+        let message = message.into();
         Self {
             kind,
             endpoint: None,

@@ -83,7 +83,8 @@ impl WatchedClient {
             client.content = before.content;
         }
         if before.has_registered {
-            (client.has_registered, client.application) = (true, before.application);
+            client.has_registered = true;
+            client.application = before.application;
         } else if !client.instances.is_empty() {
             self.joined_ms = now_ms;
         } else if client.end.is_none() {
@@ -93,7 +94,8 @@ impl WatchedClient {
         self.is_moving |= client.end.take_if(|end| end.kind == EndKind::Moved).is_some();
         self.is_reported = true;
         if report.end.is_none() && client.has_registered != client.instances.is_empty() {
-            (self.missing_for, self.is_moving) = (0, false);
+            self.missing_for = 0;
+            self.is_moving = false;
         } else {
             client.end = client.end.or(before.end);
         }
@@ -176,7 +178,8 @@ impl ConfigRoster {
 
     pub(super) fn record(&mut self, input: RosterInput<'_>) {
         for run in self.addresses.values_mut().flatten() {
-            (run.missing_for, run.is_reported) = (run.missing_for + 1, false);
+            run.missing_for += 1;
+            run.is_reported = false;
         }
         let mut reports = Vec::from_iter(&input.config.clients);
         reports.sort_by_key(|it| (it.end.is_some(), it.application == Application::Unnamed));
@@ -190,7 +193,8 @@ impl ConfigRoster {
     }
 
     fn add(&mut self, report: &ConfigClient, input: RosterInput<'_>) {
-        let (sample, md5) = (input.sample, input.config.md5);
+        let sample = input.sample;
+        let md5 = input.config.md5;
         let runs = self.addresses.entry(report.identity.address.clone()).or_default();
         // An operator has cut the client off. That says nothing about the change, and the client
         // cannot be expected back.
@@ -300,11 +304,11 @@ fn join_moved(runs: &mut Vec<WatchedClient>, interval_ms: u64) {
         });
         match later.max_by_key(|it| it.client.application == moved.client.application) {
             Some(next) => {
-                (next.client.connected_ms, next.joined_ms) =
-                    (moved.client.connected_ms, moved.joined_ms);
+                next.client.connected_ms = moved.client.connected_ms;
+                next.joined_ms = moved.joined_ms;
                 if moved.received_ms.is_some() {
-                    (next.received_ms, next.client.content) =
-                        (moved.received_ms, moved.client.content);
+                    next.received_ms = moved.received_ms;
+                    next.client.content = moved.client.content;
                 }
             }
             None => runs.push(moved),

@@ -95,7 +95,8 @@ impl GateRunner {
         let GateMonitor { namespace, mode, external, listening, .. } = monitor;
         for (spec, gate) in external {
             gate.start_if_due(self.period(spec), || {
-                let (mut spec, mut plan) = (spec.clone(), ProbePlan::default());
+                let mut spec = spec.clone();
+                let mut plan = ProbePlan::default();
                 match &mut spec {
                     GateSpec::Prometheus { query, .. } => {
                         let cohort = listening.cohort(rule);
@@ -107,7 +108,8 @@ impl GateRunner {
                     }
                     GateSpec::Http { .. } | GateSpec::Clients { .. } => {}
                 }
-                let (integrations, namespace) = (Arc::clone(&self.integrations), namespace.clone());
+                let integrations = Arc::clone(&self.integrations);
+                let namespace = namespace.clone();
                 async move {
                     measure(&integrations, &namespace, &spec, &plan).await.unwrap_or_else(|error| {
                         let message = format!("The request failed: {error}.");
@@ -157,7 +159,8 @@ async fn measure(
             let form = [("query", query.as_str())];
             let response =
                 integrations.post_form(endpoint, namespace, "/api/v1/query", &form).await?;
-            let (status, bounds) = (response.status.as_u16(), ValueBounds { min: *min, max: *max });
+            let status = response.status.as_u16();
+            let bounds = ValueBounds { min: *min, max: *max };
             Ok(prometheus::measure(status, &response.body().await?, bounds))
         }
         GateSpec::Http { endpoint, path } => {

@@ -199,7 +199,8 @@ impl ClientSample {
         &self,
         config: &'a ConfigSample,
     ) -> BTreeMap<&'a Application, Vec<&'a ConfigClient>> {
-        let (mut all, has_services) = (BTreeMap::<_, Vec<_>>::new(), config.has_services());
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        let has_services = config.has_services();
         for client in config.listening().filter(|it| !has_services || self.has_started(it)) {
             all.entry(&client.application).or_default().push(client);
         }
@@ -221,7 +222,8 @@ impl ClientSample {
 impl ConfigSample {
     /// Creates the sample of a config without clients. `previous` is `None` for a created config.
     pub(crate) fn new(data_id: &str, md5: Md5, previous: Option<Md5>) -> Self {
-        let (data_id, is_created) = (data_id.to_owned(), previous.is_none());
+        let data_id = data_id.to_owned();
+        let is_created = previous.is_none();
         Self { data_id, md5, previous, is_created, listeners: BTreeMap::new(), clients: Vec::new() }
     }
 

@@ -158,7 +158,8 @@ impl<'a> ApplicationClients<'a> {
     /// Returns whether a client may have finished its work: it did not lose an instance, and is not
     /// known to have run for long or to have stopped at the very moment of the change.
     fn may_be_job(&self, run: &WatchedClient) -> bool {
-        let (client, period) = (&run.client, self.period(run));
+        let client = &run.client;
+        let period = self.period(run);
         let is_telling = self.sample.has_lasted(client) || period.end - period.start < MIN_EARLY_MS;
         !(client.has_registered && is_unclean(run) || client.connection.is_some() && is_telling)
     }
@@ -170,13 +171,14 @@ impl<'a> ApplicationClients<'a> {
                 && it.received_ms >= Some(self.step_ms.saturating_sub(self.sample.interval_ms))
         });
         let early = only(&updated, |it| {
-            let (period, intervals) =
-                (self.period(it), if is_crash(it) { EARLY } else { EARLY / 2 });
+            let period = self.period(it);
+            let intervals = if is_crash(it) { EARLY } else { EARLY / 2 };
             it.is_stopped
                 && is_exit(it)
                 && period.end - period.start < MIN_EARLY_MS.max(intervals * self.sample.interval_ms)
         });
-        let (count, has_survivor) = (early.len(), self.longest() > 2 * EARLY);
+        let count = early.len();
+        let has_survivor = self.longest() > 2 * EARLY;
         let share = ClientShare { affected: count, of: updated.len() };
         if !share.is_half() || !self.share(&early).exceeds(self.limit) || has_survivor && count == 1
         {
@@ -205,10 +207,12 @@ impl<'a> ApplicationClients<'a> {
     /// Judges all stops since the rollout began.
     fn repeated_stops(&self) -> Option<GateResult> {
         let stops = only(&self.all, |it| it.is_stopped && it.received_ms.is_some());
-        let (crashes, longest) = (only(&stops, is_crash), self.longest());
+        let crashes = only(&stops, is_crash);
+        let longest = self.longest();
         // The change does not explain a stop if another client has run on it for much longer.
         let fatal = only(&stops, |it| 2 * (self.lasted(it) + EARLY) > longest);
-        let (fatal_crashes, fatal_exits) = (only(&fatal, is_crash), only(&fatal, is_exit));
+        let fatal_crashes = only(&fatal, is_crash);
+        let fatal_exits = only(&fatal, is_exit);
         let stands_out = |stops: &[&WatchedClient]| {
             self.share(stops).exceeds(self.limit)
                 && !self.control(stops).is_comparable_to(self.share(stops))
@@ -224,7 +228,8 @@ impl<'a> ApplicationClients<'a> {
             rounds(starts.filter_map(|it| it.run())) >= REPEATED - 1
         });
         let describe = |stops: &[&WatchedClient], verb: &str| {
-            let (times, ClientShare { affected, of }) = (stops.len(), self.control(stops));
+            let times = stops.len();
+            let ClientShare { affected, of } = self.control(stops);
             let control = if of > 0 {
                 format!("; without it, {affected} of {of} clients did")
             } else {
@@ -263,7 +268,8 @@ impl<'a> ApplicationClients<'a> {
     /// Returns the share of the cohort that has stopped in this step and needs to be replaced. A
     /// client that deregistered needs that only if too few others test the change.
     fn deficit(&self) -> ClientShare {
-        let (exits, cohort) = (self.exits(self.step_ms), self.cohort());
+        let exits = self.exits(self.step_ms);
+        let cohort = self.cohort();
         let affected = match self.wanted {
             // An application that came and went on the change is a job.
             _ if cohort == 0 => only(&exits, |it| self.size > 0 || is_updated(it)).len(),
@@ -277,7 +283,9 @@ impl<'a> ApplicationClients<'a> {
 
     /// Holds the step while clients are missing.
     fn losses(&self) -> Option<GateResult> {
-        let (exits, deficit, limit) = (self.exits(self.step_ms), self.deficit(), self.limit);
+        let exits = self.exits(self.step_ms);
+        let deficit = self.deficit();
+        let limit = self.limit;
         let ClientShare { affected, of } = deficit;
         if !deficit.exceeds(limit) {
             let missing = only(&self.all, |it| {
@@ -338,7 +346,8 @@ impl<'a> ApplicationClients<'a> {
     /// Returns the number of clients to add to the cohort now. A client that may have crashed gets
     /// time to return first, so that a harmful change reaches no other client.
     pub(super) fn missing_canaries(&self) -> usize {
-        let (exits, cohort) = (self.exits(self.step_ms), self.cohort());
+        let exits = self.exits(self.step_ms);
+        let cohort = self.cohort();
         let is_due = |it: &&WatchedClient| {
             !is_unclean(it) || self.lasted(it) < EARLY || it.missing_for >= STARTING
         };

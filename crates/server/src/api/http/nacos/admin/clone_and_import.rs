@@ -69,8 +69,10 @@ impl CopyOutcome {
     /// Converts this outcome to an error response that includes `reason` and reports zero copied
     /// configs.
     pub(super) fn reject_with_reason(self, version: ApiVersion, reason: &str) -> ApiError {
-        let (ResultCode(code, text), (v1_code, own)) = (self.v3, self.v1);
-        let (reason, data) = (limit_message(reason), json!({"succCount": 0}));
+        let ResultCode(code, text) = self.v3;
+        let (v1_code, own) = self.v1;
+        let reason = limit_message(reason);
+        let data = json!({"succCount": 0});
         let response = match version {
             ApiVersion::V1 => rest(v1_code, Some(&format!("{text}: {reason} ({own})")), data),
             ApiVersion::V2 | ApiVersion::Admin | ApiVersion::Console => {
@@ -184,7 +186,8 @@ pub(super) async fn publish_all(
     })?;
     failed.iter().chain(&skipped).for_each(|key| _ = written.remove(key));
     skipped.extend(excluded);
-    let (node, caller) = (&request.app.node, &request.client.caller);
+    let node = &request.app.node;
+    let caller = &request.client.caller;
     let written = Vec::from_iter(written);
     omissions.extend(write_report::overrides(node, caller, &written));
     omissions.extend(write_report::after_write(node, caller, written).await);
@@ -288,7 +291,8 @@ fn read_clone(request: &AdminRequest, cancellation: &Cancellation) -> Result<Clo
     let write_source = request.write_source(&params)?;
     check_fields(&ConfigMetadata::default(), &write_source)?;
     let numbers = items.iter().map(|item| item.id.value()).collect();
-    let (node, caller) = (&request.app.node, &request.client.caller);
+    let node = &request.app.node;
+    let caller = &request.client.caller;
     let mut found = search::by_ids(node, caller, &numbers, within.as_ref(), cancellation);
     let omissions = write_report::select_copies(node, &mut found, "cloned");
     let mut found: BTreeMap<u64, SearchHit> =
@@ -300,7 +304,8 @@ fn read_clone(request: &AdminRequest, cancellation: &Cancellation) -> Result<Clo
         let or = |text: Option<String>, old: &str| {
             text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| old.to_owned())
         };
-        let (data_id, group) = (or(item.data_id, key.data_id()), or(item.group, key.group()));
+        let data_id = or(item.data_id, key.data_id());
+        let group = or(item.group, key.group());
         let key = params::checked_key(namespace.as_str(), &data_id, &group);
         let key = request.client.caller.authorize(key?);
         let key = key.map_err(Denied::redacted)?;

@@ -106,11 +106,13 @@ fn tag(
 
 pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError> {
     let is_large = request.body.bytes.len() > body::LARGE_BYTES;
-    let (app, caller) = (request.app.clone(), request.client.caller.clone());
+    let app = request.app.clone();
+    let caller = request.client.caller.clone();
     // A large body is parsed on a blocking thread, and is dropped together with the request.
     let read = body::off_thread(is_large, move || Ok(read_publish(&request)));
     let (publish, options) = read.await??;
-    let (node, deadline) = (&app.node, app.deadline());
+    let node = &app.node;
+    let deadline = app.deadline();
     if options.is_dry_run {
         return Ok(success(dry_run::predict(node, &caller, publish, deadline).await));
     }
@@ -163,7 +165,8 @@ pub(super) async fn update_metadata(request: AdminRequest) -> Result<Response, A
         let tags = params.list("configTags").map_err(malformed)?;
         (request.authorized_key(&params)?, tags, text("desc")?, request.write_source(&params)?)
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     let update = MetadataUpdate { tags, description };
     match config::update_metadata(node, &key, update, write_source, deadline).await {
         Ok(()) => Ok(success(true)),
@@ -183,7 +186,8 @@ pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> 
             request.write_source(&params)?,
         )
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     match tag {
         None => config::remove(node, key, write_source, deadline).await?,
         Some(tag) => {
@@ -328,7 +332,8 @@ fn read_search(request: &AdminRequest) -> Result<Search, ApiError> {
 
 pub(super) async fn search(request: AdminRequest) -> Result<Response, ApiError> {
     let Search { filter, number, size, is_accurate } = read_search(&request)?;
-    let (version, caller) = (request.version, request.client.caller.clone());
+    let version = request.version;
+    let caller = request.client.caller.clone();
     // The page size is unlimited, so the response is also built on the blocking thread.
     let listed = scan(&request.app, move |app, cancellation| {
         let found = search::search(

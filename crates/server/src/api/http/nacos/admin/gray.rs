@@ -14,7 +14,8 @@ use crate::domain::config;
 
 pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
     let key: Allowed<Read, _> = request.authorized_key(&request.checked_params()?)?;
-    let (node, version) = (&request.app.node, request.version);
+    let node = &request.app.node;
+    let version = request.version;
     let releases = config::published_versions(node, &key).releases;
     // Show only an active beta release. One that ended when its config was deleted is still stored,
     // for rollback.
@@ -26,7 +27,8 @@ pub(super) async fn beta(request: &AdminRequest) -> Result<Response, ApiError> {
     let formal = config::entry(node, &key).filter(|_| version == ApiVersion::Console);
     let bytes = gray.as_ref().map_or(0, |gray| escaped_bytes(&gray.content));
     let write = move || {
-        let (gray, kind) = (gray.as_ref(), formal.map(|entry| entry.content_type().as_str()));
+        let gray = gray.as_ref();
+        let kind = formal.map(|entry| entry.content_type().as_str());
         if version == ApiVersion::V1 {
             return rest(
                 200,
@@ -45,7 +47,8 @@ pub(super) async fn stop_beta(request: AdminRequest) -> Result<Response, ApiErro
         (request.authorized_key(&params)?, request.write_source(&params)?)
     };
     let has_note = !write_source.note.is_empty();
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     let ended = config::stop_gray(node, key, vec![BETA.to_owned()], write_source, deadline).await;
     Ok(match (request.version, ended) {
         (ApiVersion::Admin, Ok(Reply { outcome: Outcome::Absent, .. })) => {

@@ -286,7 +286,9 @@ fn publish_requests(
     writer: &WriteSource,
     policy: ConflictPolicy,
 ) -> Result<Vec<PublishRequest>, ApiError> {
-    let (mut requests, mut problems, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut requests = Vec::new();
+    let mut problems = Vec::new();
+    let mut keys = BTreeSet::new();
     for item in items {
         let name = format!("{}/{}", item.group, item.data_id);
         let key = params::checked_key(namespace.as_str(), &item.data_id, &item.group);

@@ -55,7 +55,8 @@ pub(super) async fn by_ip(request: AdminRequest) -> Result<Response, ApiError> {
         let namespace = request.namespace(&params, version.namespace())?;
         (ip, (!is_all).then_some(namespace), is_aggregated(&request, &params)?)
     };
-    let (node, caller) = (&request.app.node, &request.client.caller);
+    let node = &request.app.node;
+    let caller = &request.client.caller;
     let found = listeners::by_ip(node, caller, ip.trim(), is_aggregated).await;
     let mut md5s = ClientHashes::new();
     for (key, md5) in found {

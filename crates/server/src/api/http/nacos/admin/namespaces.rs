@@ -205,7 +205,8 @@ fn read_new(request: &AdminRequest) -> Result<NamespaceForm, ApiError> {
     // Apply the general namespace rule, whose length limit is lower. Otherwise a namespace could be
     // created that every later request would be rejected for naming.
     if let Some(Err(reason)) = id.as_deref().filter(|_| !is_admin).map(|id| NAMESPACE.check(id)) {
-        let (is_v1, reason) = (request.version == ApiVersion::V1, reason.to_string());
+        let is_v1 = request.version == ApiVersion::V1;
+        let reason = reason.to_string();
         return Err(if is_v1 { illegal(reason) } else { check_failed(&reason).into() });
     }
     NamespaceForm::read(request, &params, id)
@@ -230,7 +231,8 @@ async fn create_namespace(request: &AdminRequest, form: NamespaceForm) -> Result
     if id.as_str() == PUBLIC_NAMESPACE {
         return Err(exists(&id));
     }
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     match namespace::create(node, id.clone(), name, description, deadline).await {
         Err(OperationError::Exists { .. }) => Err(exists(&id)),
         result => result.map(|_| ()).map_err(ApiError::from),
@@ -241,7 +243,8 @@ pub(super) async fn edit(request: AdminRequest) -> Result<Response, ApiError> {
     let result = match read_edit(&request) {
         Ok(NamespaceForm { id, name, description }) => {
             request.client.caller.authorize_namespace_admin(id.as_str())?;
-            let (node, deadline) = (&request.app.node, request.app.deadline());
+            let node = &request.app.node;
+            let deadline = request.app.deadline();
             match namespace::edit(node, id, name, description, deadline).await {
                 // As in Nacos, editing a missing namespace succeeds.
                 Ok(_) | Err(OperationError::NotFound { .. }) => Ok(()),
@@ -275,7 +278,8 @@ pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> 
             request.non_blank(&params, "namespaceId")?.ok_or_else(|| missing("namespaceId"))?;
         (parse_id(id.trim())?, params.is("force", "true"))
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     match namespace::remove(node, id.clone(), force, deadline).await {
         Ok(_) | Err(OperationError::NotFound { .. }) => {
             Ok(if request.version == ApiVersion::V1 { bare(true) } else { success(true) })

@@ -66,7 +66,8 @@ fn checked_line(text: &str) -> Result<CheckedLine<'_>, InvalidListeningConfigs> 
     let (Some(data_id), Some(group)) = (fields.next(), fields.next()) else {
         return Err(InvalidListeningConfigs);
     };
-    let (_md5, tenant) = (fields.next(), fields.next());
+    let _md5 = fields.next();
+    let tenant = fields.next();
     if fields.next().is_some() {
         return Err(InvalidListeningConfigs);
     }

@@ -157,7 +157,8 @@ fn respond_to_get(
     let reader = app.config_reader(read_source::identify(client, headers, None));
     let (resolved, revision) = reader.read(key, || &labels, tag.is_some());
     if let Some(start) = start {
-        let (ip, app) = (labels.ip(), client_address::app(headers));
+        let ip = labels.ip();
+        let app = client_address::app(headers);
         let line = RequestLine { elapsed: start.elapsed(), ip, key, tenant, app };
         line.get(resolved.as_ref().map(ResolvedConfig::md5));
     }
@@ -255,7 +256,8 @@ pub(crate) async fn remove(
         Err(failure) => failure_response(&app, &failure),
         Ok(reply) => {
             if client_log::is_tracing() {
-                let (self_ip, at_ms) = (app.self_ip.as_ref(), clock::unix_ms());
+                let self_ip = app.self_ip.as_ref();
+                let at_ms = clock::unix_ms();
                 PersistLine { self_ip, key: &key, tenant: &tenant, app: requester, at_ms }
                     .removed(&ip);
             }

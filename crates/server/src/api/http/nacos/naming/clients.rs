@@ -136,7 +136,8 @@ pub(super) fn published(
             let more = [("registeredInstance", info), ("", Value::Null)];
             return service_row(version, &publisher.service, more);
         }
-        let (ip, port) = (&it.ip, it.port);
+        let ip = &it.ip;
+        let port = it.port;
         let info = json!({"clientId": null, "ip": ip, "port": port, "clusterName": it.cluster()});
         let more = [("publisherInfo", info), ("subscriberInfo", Value::Null)];
         service_row(version, &publisher.service, more)

@@ -66,7 +66,8 @@ pub(super) async fn register(request: &NamingRequest) -> Result<Response, ApiErr
     if is_ephemeral {
         let client = ClientId::for_address(&instance.ip, instance.port);
         record_sender(request, &key, (&instance.ip, instance.port), ChangeCause::ClientRequest);
-        let (sent, deadline) = ([instance], request.app.deadline());
+        let sent = [instance];
+        let deadline = request.app.deadline();
         draining::before_registration(node, &key, Some(&client), &sent, deadline).await;
         let kind = instances::RegistrationKind::Single;
         instances::register(node, &key, &client, Box::new(sent), kind)?;
@@ -109,7 +110,8 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
         let address = InstanceAddress { ip: ip.into(), port, cluster: cluster.into() };
         (request.authorized_key(&parameters)?, address, parameters.is_ephemeral()?)
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     let cause = cause(request, ChangeCause::Deregistered);
     if cause == ChangeCause::Operator {
         request.note_operator(&key);
@@ -125,7 +127,8 @@ pub(super) async fn deregister(request: &NamingRequest) -> Result<Response, ApiE
 /// place of the registered ones. The instance does not have to be registered.
 pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError> {
     let InstanceTarget { key, instance, is_ephemeral } = parse_target(request)?;
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     let address = InstanceLocation::from(&instance);
     instances::catch_up(node, &key, address, deadline).await?;
     request.note_operator(&key);
@@ -150,8 +153,8 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError>
         let address = (ip.into_owned(), port, cluster.into_owned());
         (request.authorized_key(&parameters)?, address, parameters.weight()?, enabled, metadata)
     };
-    let (node, address) =
-        (&request.app.node, InstanceLocation { ip: &ip, port, cluster: &cluster });
+    let node = &request.app.node;
+    let address = InstanceLocation { ip: &ip, port, cluster: &cluster };
     instances::catch_up(node, &key, address, request.app.deadline()).await?;
     let default_override = InstanceOverride::neutral_for(&instances::find(node, &key, address)?.1);
     let change = |before: InstanceOverride| InstanceOverride {
@@ -201,7 +204,8 @@ pub(super) fn beat(request: &NamingRequest) -> Result<Response, ApiError> {
     let interval = switches.client_beat_interval;
     let outcome = record_beat(request, &key, &ip, port, fallback_instance, interval)?;
     let code = if outcome.is_known { 10200 } else { 20404 };
-    let (interval, is_light) = (outcome.interval_ms, switches.light_beat_enabled);
+    let interval = outcome.interval_ms;
+    let is_light = switches.light_beat_enabled;
     let body = format!(
         "{{\"clientBeatInterval\":{interval},\"code\":{code},\"lightBeatEnabled\":{is_light}}}"
     );
@@ -244,7 +248,8 @@ fn instance_from_beat(
         .map_err(|reason| ApiError::from(check_failed(&reason.to_string())))?;
     let id = InstanceId::Simple;
     let weight = info.weight;
-    let (enabled, healthy) = (true, true);
+    let enabled = true;
+    let healthy = true;
     Ok(Instance { ip: ip.into(), port, cluster, weight, enabled, healthy, metadata, id })
 }
 
@@ -261,7 +266,8 @@ pub(super) async fn edit_metadata(request: &NamingRequest) -> Result<Response, A
     } else {
         MetadataEdit::Remove
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     request.note_operator(&key);
     let (locations, is_ephemeral) =
         metadata_edit::edit_metadata(node, &key, &addresses, edit, &metadata, deadline).await?;

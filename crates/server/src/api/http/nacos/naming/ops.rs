@@ -46,7 +46,8 @@ pub(super) async fn set_health(request: &NamingRequest) -> Result<Response, ApiE
             is_healthy,
         )
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     let address = InstanceLocation { ip: &ip, port, cluster: &cluster };
     request.note_operator(&key);
     health_update::set_health(node, &key, address, is_healthy, deadline).await?;
@@ -172,8 +173,8 @@ pub(super) fn responsible(request: &NamingRequest, _: &Cancellation) -> Result<R
 
 pub(super) fn set_log(request: &NamingRequest) -> Result<Response, ApiError> {
     let parameters = request.parameters()?;
-    let (log, level) =
-        (parameters.required("logName", "String")?, parameters.required("logLevel", "String")?);
+    let log = parameters.required("logName", "String")?;
+    let level = parameters.required("logLevel", "String")?;
     logging::set_level(&log, &level).map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(request.done())
 }

@@ -165,7 +165,8 @@ impl BeatInfo {
 /// Splits `group@@name`. Anything after a second `@@` is ignored.
 pub(super) fn grouped(text: &str) -> Result<(&str, &str), NamingValueError> {
     let mut parts = text.split("@@");
-    let (group, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let group = parts.next().unwrap_or_default();
+    let name = parts.next().unwrap_or_default();
     match (group.is_empty(), name.is_empty()) {
         (_, true) => Err(NamingValueError::NotGrouped),
         (true, false) => Err(NamingValueError::EmptyGroup),

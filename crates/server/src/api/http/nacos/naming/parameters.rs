@@ -38,16 +38,15 @@ impl<'a> NamingParams<'a> {
     ) -> Result<Self, ApiError> {
         let parameters = Self { request, params };
         let any = |names: &[&str]| parameters.params.first_non_blank(names).map_err(malformed);
-        let (namespace, service) = (
-            parameters.params.namespace("namespaceId").map_err(malformed)?,
-            any(&["serviceName", "serviceNameParam", "dom"])?,
-        );
+        let namespace = parameters.params.namespace("namespaceId").map_err(malformed)?;
+        let service = any(&["serviceName", "serviceNameParam", "dom"])?;
         let namespace = namespace.filter(|it| !it.trim().is_empty()).unwrap_or_default();
         let (group, name) = match service.split_once("@@") {
             Some((group, name)) => (Cow::Borrowed(group), name),
             None => (any(&["groupName", "groupNameParam"])?, &*service),
         };
-        let (clusters, mut ip) = (any(&["clusters"])?, any(&["ip"])?);
+        let clusters = any(&["clusters"])?;
+        let mut ip = any(&["ip"])?;
         if request.route.operation == NamingOperation::Deregister {
             // Ignore control characters in this check. Earlier releases stored addresses that
             // contain them, and those instances must stay removable.

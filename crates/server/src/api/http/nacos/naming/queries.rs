@@ -65,7 +65,8 @@ fn record_caller(
     let NamingRequest { app, client, parts, .. } = request;
     // These parameters only describe the client, so a malformed one does not fail the request.
     let text = |name| parameters.text(name).ok().flatten();
-    let (address, name) = (text(if request.is_v1() { "clientIP" } else { "ip" }), text("app"));
+    let address = text(if request.is_v1() { "clientIP" } else { "ip" });
+    let name = text("app");
     if let Some(mut source) = read_source::identify(client, &parts.headers, address.as_deref()) {
         source.application = chosen_name(name.as_deref()).unwrap_or(source.application);
         source.clusters = clusters;
@@ -186,8 +187,10 @@ pub(super) fn names(
     } else {
         (parameters.number("pageNo", 1)?, parameters.number("pageSize", 20)?.min(500))
     };
-    let (namespace, group) = (parameters.namespace()?, parameters.group()?);
-    let (node, caller) = (&request.app.node, &request.client.caller);
+    let namespace = parameters.namespace()?;
+    let group = parameters.group()?;
+    let node = &request.app.node;
+    let caller = &request.client.caller;
     let names = services::names(node, caller, &namespace, &group, cancellation);
     let first = page.saturating_sub(1).saturating_mul(size);
     let shown: Vec<_> = names.iter().skip(first).take(size).collect();

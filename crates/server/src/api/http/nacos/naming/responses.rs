@@ -108,13 +108,14 @@ fn service_fields(service: &Service) -> ServiceFields {
 
 /// Renders a service in the format of the API version.
 pub(super) fn service(service: &Service, version: ApiVersion) -> Value {
-    let (key, is_ephemeral) = (&service.key, service.is_ephemeral);
+    let key = &service.key;
+    let is_ephemeral = service.is_ephemeral;
     let ServiceFields { threshold, selector, metadata } = service_fields(service);
     if version == ApiVersion::V1 {
         let clusters = service.clusters().into_keys().map(|name| {
             let cluster = service.cluster(name);
-            let (checker, metadata) =
-                (json!(cluster.checker_spec()), MetadataJson(&cluster.metadata));
+            let checker = json!(cluster.checker_spec());
+            let metadata = MetadataJson(&cluster.metadata);
             json!({"name": name, "healthChecker": checker, "metadata": metadata})
         });
         return json!({

@@ -70,7 +70,8 @@ pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError
         }
         (key, parse_settings(request, &parameters)?)
     };
-    let (node, deadline) = (&request.app.node, request.app.deadline());
+    let node = &request.app.node;
+    let deadline = request.app.deadline();
     if request.route.version == ApiVersion::Console && !services::exists(node, &key) {
         return Err(no_service(&key).into());
     }
@@ -80,7 +81,9 @@ pub(super) async fn update(request: &NamingRequest) -> Result<Response, ApiError
 
 /// Returns the v3 console error for a missing service.
 fn no_service(key: &ServiceKey) -> NamingError {
-    let (namespace, group, name) = (key.namespace(), key.group(), key.name());
+    let namespace = key.namespace();
+    let group = key.group();
+    let name = key.name();
     let text = format!(
         "service Service{{namespace='{namespace}', group='{group}', name='{name}', \
          ephemeral=true, revision=0}} is not exist."
@@ -214,7 +217,8 @@ pub(super) fn all_names(
     let pattern = responses::NamePattern::new(&parameters.text("expr")?.unwrap_or_default());
     let mut names = std::collections::BTreeMap::<_, Vec<String>>::new();
     let mut count = 0;
-    let (node, caller) = (&request.app.node, &request.client.caller);
+    let node = &request.app.node;
+    let caller = &request.client.caller;
     for key in services::all(node, caller, namespace.as_deref(), cancellation) {
         if pattern.matches(&key.grouped_name()) {
             names.entry(key.namespace().to_owned()).or_default().push(key.grouped_name());
@@ -249,7 +253,8 @@ pub(super) fn list(
     let pattern = |name| {
         Ok::<_, ApiError>(responses::NamePattern::new(&parameters.text(name)?.unwrap_or_default()))
     };
-    let (name, group) = (pattern("serviceNameParam")?, pattern("groupNameParam")?);
+    let name = pattern("serviceNameParam")?;
+    let group = pattern("groupNameParam")?;
     let hides = if request.is_v1() { "hasIpCount" } else { "ignoreEmptyService" };
     let hides_empty = parameters.strict_flag(hides, false)?;
     let with_instances = parameters.strict_flag("withInstances", false)?;

@@ -70,7 +70,8 @@ fn parse_query(query: &str, path: &str) -> NativeResult<AuditQuery> {
         AuditCursor::parse(&text)
             .ok_or_else(|| invalid("after", "use the value of next from a previous response"))
     });
-    let (limit, after) = (limit.transpose()?, after.transpose()?);
+    let limit = limit.transpose()?;
+    let after = after.transpose()?;
     let paging = (limit.is_some() || after.is_some())
         .then(|| AuditPaging { limit: limit.unwrap_or(audit::MAX_RECORDS), after });
     Ok(AuditQuery { filter, paging })

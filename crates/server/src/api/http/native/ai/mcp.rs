@@ -119,7 +119,8 @@ fn compare_versions(
     from: Option<&str>,
     to: Option<&str>,
 ) -> Result<VersionDiff, AiError> {
-    let (old, new) = (query::get(ai, name, from)?, query::get(ai, name, to)?);
+    let old = query::get(ai, name, from)?;
+    let new = query::get(ai, name, to)?;
     let [before, after] = [&old, &new].map(|detail| {
         detail.tools.as_ref().map_or(Ok(Value::Null), |tools| tools.parse().map(Value::Object))
     });

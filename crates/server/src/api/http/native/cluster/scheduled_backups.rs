@@ -40,7 +40,8 @@ pub(crate) async fn report(request: NativeRequest) -> NativeResult<Json<BackupRe
     let Some(settings) = &app.backup else {
         return Ok(ok(&BackupReport::default()));
     };
-    let (mut backups, mut list_error) = (None, None);
+    let mut backups = None;
+    let mut list_error = None;
     if wants_list && let Some(cluster_id) = app.node.cluster_id() {
         match timeout(LIST_TIMEOUT, list(settings, cluster_id)).await {
             Ok(Ok(rows)) => backups = Some(rows),
@@ -81,7 +82,8 @@ async fn list(
     let _permit = LISTINGS.acquire().await;
     let storage = BackupStorage::open(&settings.location, &settings.s3, LIST_TIMEOUT).await?;
     let key = cluster_directory(cluster_id);
-    let (backups, directory) = (storage.list(&key).await?.backups(), settings.location.join(&key));
+    let backups = storage.list(&key).await?.backups();
+    let directory = settings.location.join(&key);
     Ok(backups.into_iter().map(|backup| BackupRow::new(&directory, backup)).collect())
 }
 

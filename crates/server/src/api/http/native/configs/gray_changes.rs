@@ -71,7 +71,8 @@ pub(crate) async fn stop(request: NativeRequest) -> NativeResult<Json<GrayChange
     let actor = request.actor();
     let reason = parameters.0.first("emergency").map_err(malformed)?;
     let emergency = emergency::authorize(request.caller(), &actor, reason.as_deref(), once(&*key))?;
-    let (names, deadline) = (vec![name.clone()], app.deadline());
+    let names = vec![name.clone()];
+    let deadline = app.deadline();
     let stopped =
         config::stop_gray_or_bypass(&app.node, key, names, source, emergency.as_ref(), deadline);
     let reply = stopped.await.map_err(|it| failed(&it))?;

@@ -101,7 +101,8 @@ pub(crate) async fn at_address(request: NativeRequest) -> NativeResult<Json<List
     let parameters = &request.parameters()?;
     let address = parameters.text("address")?;
     let address = address.ok_or_else(|| bad_request("the address parameter is required"))?;
-    let (namespace, skip) = (parameters.namespace()?, parameters.position()?);
+    let namespace = parameters.namespace()?;
+    let skip = parameters.position()?;
     let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
     let AddressListeners { listeners, is_cut, unreachable_nodes } =
         listener_clients::at_address(&app.node, caller, address.trim(), namespace.as_ref()).await;

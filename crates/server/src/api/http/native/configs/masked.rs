@@ -29,7 +29,9 @@ impl QueryParameters<'_> {
     fn second_key(&self, first: &GroupKey) -> NativeResult<GroupKey> {
         let [namespace, group, data_id] =
             ["toNamespace", "toGroup", "toDataId"].map(|name| self.text(name));
-        let (namespace, group, data_id) = (namespace?, group?, data_id?);
+        let namespace = namespace?;
+        let group = group?;
+        let data_id = data_id?;
         let key = params::checked_key(
             namespace.as_deref().unwrap_or(first.namespace()),
             data_id.as_deref().unwrap_or(first.data_id()),
@@ -55,11 +57,13 @@ pub(crate) async fn view(request: NativeRequest) -> NativeResult<Json<ConfigView
     let state = request.snapshot();
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
-    let (key, selector) = (parameters.key()?, parameters.version("version")?);
+    let key = parameters.key()?;
+    let selector = parameters.version("version")?;
     if selector == VersionSelector::Absent {
         return Err(bad_request("version must be one of: current, history:ID, gray:NAME"));
     }
-    let (name, may_write) = ((&key).into(), caller.can_write(&key));
+    let name = (&key).into();
+    let may_write = caller.can_write(&key);
     let has_source_lines = parameters.choice("sourceLines", [("false", false), ("true", true)])?;
     let version = if parameters.is_reveal()? {
         let key = caller.authorize(key)?;
@@ -89,7 +93,8 @@ pub(crate) async fn diff(request: NativeRequest) -> NativeResult<Json<ContentDif
     let parameters = &request.parameters()?;
     let first = parameters.key()?;
     let second = parameters.second_key(&first)?;
-    let (from, to) = (parameters.version("from")?, parameters.version("to")?);
+    let from = parameters.version("from")?;
+    let to = parameters.version("to")?;
     // The console sends such a request for every config that it opens, to learn whether it is
     // masked. There is nothing to read or parse, so the request need not wait behind searches.
     let is_empty = from == VersionSelector::Absent && to == VersionSelector::Absent;

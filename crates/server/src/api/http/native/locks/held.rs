@@ -48,7 +48,8 @@ enum HeldLockKind {
 pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<LockPage>> {
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
-    let (name, skip) = (parameters.name_filter()?, parameters.position()?);
+    let name = parameters.name_filter()?;
+    let skip = parameters.position()?;
     let limit = parameters.number("limit", ROW_LIMITS.0, ROW_LIMITS.1)?;
     let ListSlice { total, items, next } = request
         .scan(move |app, cancellation| {

@@ -144,7 +144,8 @@ pub(super) fn new_rollout(
         ));
     }
     let author = author(caller, ip, body.reason.as_deref(), body.user)?;
-    let (mut items, mut keys) = (Vec::new(), BTreeSet::new());
+    let mut items = Vec::new();
+    let mut keys = BTreeSet::new();
     for (index, change) in body.changes.into_iter().enumerate() {
         let invalid = |reason: String| RolloutError::invalid(format!("changes[{index}]"), reason);
         let item = read_part(change, query, &author).map_err(|error| invalid(error.to_string()))?;

@@ -156,7 +156,8 @@ pub(super) fn add_diffs(
             masking::diff(state, &incoming, caller, &caller.authorize_masked(key)?, before, after)
         };
         progress.bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
-        (change.diff, change.metadata) = (Some(diff), versions.metadata_changes());
+        change.diff = Some(diff);
+        change.metadata = versions.metadata_changes();
         progress.bytes +=
             change.metadata.iter().map(|it| it.before.len() + it.after.len()).sum::<usize>();
         if progress.bytes > MAX_DIFF_BYTES || timer.is_over() {

@@ -84,14 +84,16 @@ impl ApiCommand for AgentCardCommand {
     async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
             Self::List(AgentListArgs { text, limit }) => {
-                let (namespace, name) = (encoded(namespace(ctx)), parameter("agentName", text));
+                let namespace = encoded(namespace(ctx));
+                let name = parameter("agentName", text);
                 let path = format!("{PATH}/list?namespaceId={namespace}&search=blur&{name}");
                 let RowList { rows, is_truncated } = list_pages(ctx, &path, limit.rows).await?;
                 Ok(ctx.format_rows(&rows, |rows| agent_table(rows) + truncation_note(is_truncated)))
             }
             Self::Get { name, version, stored } => {
                 let kind = if stored { "registrationType=URL" } else { "" };
-                let (agent, version) = (agent_query(ctx, &name), parameter("version", version));
+                let agent = agent_query(ctx, &name);
+                let version = parameter("version", version);
                 let response = ctx.server.get(&format!("{PATH}?{agent}{version}{kind}")).await?;
                 let card: Map<String, Value> = registry_data(&response)?;
                 let version = card.get("version").and_then(Value::as_str).unwrap_or_default();
@@ -158,7 +160,8 @@ async fn publish(ctx: &CommandContext, args: AgentPublishArgs) -> Result<String>
     if is_created && response.status == 409 && !response.is_blocked() {
         let retried = ctx.server.put_form(PATH, form).await?;
         if retried.status != 404 {
-            (response, is_created) = (retried, false);
+            response = retried;
+            is_created = false;
         }
     }
     let rollout = requested_rollout(&response)?;
@@ -229,7 +232,8 @@ fn agent_table(agents: &[Received<AgentRow>]) -> String {
 fn version_table(versions: &[Received<AgentVersion>]) -> String {
     let mut rows = vec![row(["VERSION", "LATEST", "CREATED", "UPDATED"])];
     rows.extend(versions.iter().map(|it| {
-        let (created, updated) = (plain_text(&it.created_at), plain_text(&it.updated_at));
+        let created = plain_text(&it.created_at);
+        let updated = plain_text(&it.updated_at);
         row([it.version.as_str(), yes_or_no(it.is_latest), &created, &updated])
     }));
     table(&rows)

@@ -44,7 +44,8 @@ impl ApiCommand for McpCommand {
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
             Self::List(McpListArgs { text, limit }) => {
-                let (namespace, name) = (encoded(namespace(ctx)), parameter("mcpName", text));
+                let namespace = encoded(namespace(ctx));
+                let name = parameter("mcpName", text);
                 let path = format!("{NACOS_PATH}/list?namespaceId={namespace}&search=blur&{name}");
                 let RowList { rows, is_truncated } =
                     list_pages::<McpListRow>(ctx, &path, limit.rows).await?;
@@ -104,7 +105,8 @@ impl ApiCommand for McpCommand {
 /// Returns the path and the query for a server, ending in `&`.
 fn server_path(ctx: &CommandContext, McpVersionArgs { name, version }: McpVersionArgs) -> String {
     seen_namespaces::note(namespace(ctx));
-    let (namespace, name) = (encoded(namespace(ctx)), encoded(&name));
+    let namespace = encoded(namespace(ctx));
+    let name = encoded(&name);
     format!("{NACOS_PATH}?namespaceId={namespace}&mcpName={name}&{}", parameter("version", version))
 }
 

@@ -94,7 +94,8 @@ pub(in crate::cli) fn read_json_object(
     path: &Path,
     encoding: Option<&str>,
 ) -> Result<Map<String, Value>> {
-    let (text, label) = (text_file::read(path, encoding)?, text_file::label(path));
+    let text = text_file::read(path, encoding)?;
+    let label = text_file::label(path);
     ensure!(!text.trim().is_empty(), "{label} is empty: expected a JSON object");
     ensure!(
         !text.contains(PLACEHOLDER),
@@ -138,7 +139,8 @@ pub(in crate::cli) async fn list_pages<T: DeserializeOwned>(
     path: &str,
     limit: usize,
 ) -> Result<RowList<T>> {
-    let (mut rows, mut number) = (Vec::new(), 1);
+    let mut rows = Vec::new();
+    let mut number = 1;
     let size = limit.clamp(1, PAGE_SIZE);
     loop {
         let response = ctx.server.get(&format!("{path}pageNo={number}&pageSize={size}")).await?;

@@ -27,7 +27,8 @@ const READERS_PATH: &str = "/quorate/v1/configs/readers";
 /// Returns the reasons why uses may be missing from the records.
 fn warnings(observation: &Observation) -> Vec<String> {
     let gaps = observation.gaps.iter().map(|gap| {
-        let (from, to) = (iso8601_seconds(gap.from), iso8601_seconds(gap.to));
+        let from = iso8601_seconds(gap.from);
+        let to = iso8601_seconds(gap.to);
         format!(
             "warning: a node has no records from {from} to {to}, because it crashed or was down"
         )
@@ -95,8 +96,8 @@ pub(in crate::cli) async fn readers(
     if config.usage.is_cut {
         text.push_str("there were more readers than are listed\n");
     }
-    let (summary, observed) =
-        (summary(config, &report.observation), observation_lines(&report.observation));
+    let summary = summary(config, &report.observation);
+    let observed = observation_lines(&report.observation);
     Ok(ctx.format_result(&report, format!("{text}{summary}\n{observed}")))
 }
 
@@ -168,7 +169,8 @@ pub(in crate::cli) async fn callers(
     name: &ResourceName,
     limit: usize,
 ) -> Result<String> {
-    let (query, limit) = (name.query("service"), limit.min(MAX_CLIENT_ROWS));
+    let query = name.query("service");
+    let limit = limit.min(MAX_CLIENT_ROWS);
     let path = format!("/quorate/v1/services/callers?{query}&limit={limit}");
     let report: Received<CallersReport> = ctx.server.get_json(&path).await?;
     if !report.exists {

@@ -257,7 +257,8 @@ async fn send_release(
 }
 
 async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> Result<()> {
-    let (query, release) = (name.v3_query("dataId"), rule.release_name());
+    let query = name.v3_query("dataId");
+    let release = rule.release_name();
     // Only Quorate's own route has the emergency bypass.
     if let Some(reason) = &ctx.emergency {
         let [release, note, reason] =
@@ -331,7 +332,8 @@ impl Releases<'_> {
 
     async fn tagged(&self, name: &ResourceName, tag: &str) -> Result<Option<Release>> {
         let rule = GrayTarget::Tag(tag.to_owned());
-        let (query, release) = (name.query("dataId"), encoded(&rule.release_name()));
+        let query = name.query("dataId");
+        let release = encoded(&rule.release_name());
         let response =
             self.ctx.server.get(&format!("{GRAY_LIST}/release?{query}&name={release}")).await?;
         if response.status != 404 {

@@ -39,7 +39,8 @@ pub(super) struct StoredVersion {
 impl StoredVersion {
     /// Reads the version that a history entry stores.
     pub(super) async fn read(ctx: &CommandContext, entry: &HistoryRow) -> Result<Self> {
-        let (name, id) = (config_of(entry), entry.id);
+        let name = config_of(entry);
+        let id = entry.id;
         let path = format!("/v3/console/cs/history?{}&nid={id}", name.v3_query("dataId"));
         let response: DataEnvelope<Value> = ctx.server.get_json(&path).await?;
         serde_json::from_value(response.data)

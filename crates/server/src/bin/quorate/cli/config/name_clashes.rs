@@ -26,7 +26,8 @@ pub(in crate::cli) async fn find(
     let namespaces: BTreeSet<String> = planned.keys().map(|it| it.namespace.clone()).collect();
     let mut kept: BTreeMap<(String, String), String> = BTreeMap::new();
     for namespace in namespaces {
-        let (id, group) = (encoded(&namespace), RegistryDocument::McpIndex.group());
+        let id = encoded(&namespace);
+        let group = RegistryDocument::McpIndex.group();
         let path =
             format!("/quorate/v1/configs?consistency=linearizable&namespace={id}&group={group}&");
         let rows = ctx.all_rows::<ConfigSummary>(&path).await?;

@@ -48,7 +48,8 @@ pub(super) fn dubbo_line(count: usize) -> String {
 impl CommandContext {
     /// Returns the active gray releases in all namespaces that the user may list.
     pub(in crate::cli) async fn active_grays(&self) -> Result<Vec<GrayRow>> {
-        let (mut rows, mut after) = (Vec::new(), String::new());
+        let mut rows = Vec::new();
+        let mut after = String::new();
         loop {
             let response = self.server.get(&format!("/quorate/v1/gray?limit=200{after}")).await?;
             // Older servers do not have the route.

@@ -218,7 +218,8 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
         !source.has_data_key() || from.name == to.name || to.name.starts_with(CIPHER_PREFIX),
         "cannot copy {from} to {to}: clients decrypt only data IDs that start with {CIPHER_PREFIX}"
     );
-    let (content, mut metadata) = (source.content().unwrap_or_default(), source.metadata());
+    let content = source.content().unwrap_or_default();
+    let mut metadata = source.metadata();
     ensure!(
         !content.contains(PLACEHOLDER),
         "cannot copy {from}: it has {PLACEHOLDER} instead of a real value"
@@ -243,7 +244,8 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
         print_error(&format!("warning: {message}"));
     }
     warn_about_secrets(&plan);
-    let (old, new) = (to.to_string(), from.to_string());
+    let old = to.to_string();
+    let new = from.to_string();
     let diff = ctx.local_diff(target.side(&to, &old), source.side(&from, &new)).await?;
     args.common.submit(ctx, &to, AtomicPlan::single(change, false), String::new(), &diff).await
 }

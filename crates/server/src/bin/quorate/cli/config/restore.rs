@@ -252,7 +252,8 @@ impl ConfigRestoreArgs {
             Some(RestoreTarget::Revision(_)) | None => String::new(),
         };
         let changed = report.time.map(|time| format!(" (last change at {})", iso8601(time)));
-        let (revision, changed) = (report.revision, changed.unwrap_or_default());
+        let revision = report.revision;
+        let changed = changed.unwrap_or_default();
         print(&format!("restoring to {time}revision {revision}{changed}\n"));
         for row in &report.changes {
             let name = ResourceName::from(&row.name);

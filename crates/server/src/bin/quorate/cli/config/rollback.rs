@@ -312,7 +312,8 @@ async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
             Some(StoredVersion::read(ctx, &step.entry).await?)
         }
     };
-    let (before, label) = (live.side(&name, "current"), "planned");
+    let before = live.side(&name, "current");
+    let label = "planned";
     let after = stored.as_ref().map_or(before.with(label, None), |it| it.side(&name, label));
     ctx.local_diff(before, after).await
 }

@@ -153,7 +153,8 @@ impl CommandContext {
         group: Option<&str>,
         mut fetch: impl AsyncFnMut(String) -> Result<T::Page>,
     ) -> Result<RowList<T>> {
-        let (mut rows, mut after) = (Vec::new(), String::new());
+        let mut rows = Vec::new();
+        let mut after = String::new();
         loop {
             let size =
                 if group.is_some() { PAGE_SIZE } else { (limit - rows.len()).min(PAGE_SIZE) };

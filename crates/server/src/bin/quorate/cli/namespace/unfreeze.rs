@@ -49,7 +49,8 @@ impl UnfreezeArgs {
         let content = format!("{policy:#}\n");
         let changes =
             [ConfigChange::from(publish(&name, &content, &FileMetadata::default(), &current))];
-        let (note, emergency) = (self.note.text(), &self.note.emergency);
+        let note = self.note.text();
+        let emergency = &self.note.emergency;
         let check = match ctx.check_policy(id, &content).await {
             // An emergency needs only the warnings, and must not fail without them.
             Err(_) if emergency.is_some() => PolicyCheckResult::default(),

@@ -276,7 +276,8 @@ fn verify_backup(file: &Path, name: &Path, keys: &Keys) -> Result<BackupOutput> 
     let context = || format!("backup {name} failed verification");
     let state = quorate_raft::admin::restore::read(file, keys).with_context(context)?;
     let size = file.metadata().with_context(context)?.len();
-    let (revision, configs) = (state.header().revision.0, state.config_count());
+    let revision = state.header().revision.0;
+    let configs = state.config_count();
     let hash = hex(&state.hash());
     let output = BackupOutput {
         text: format!(

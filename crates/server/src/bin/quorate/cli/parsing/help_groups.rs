@@ -23,7 +23,8 @@ const GROUPS: &[(&str, &[&str])] = &[
 pub(in crate::cli) fn apply(root: Command) -> Command {
     // clap adds its `help` command only when it starts parsing.
     let help = Command::new("help").about("Print the help of a command");
-    let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let header = *root.get_styles().get_header();
+    let literal = *root.get_styles().get_literal();
     let width = root.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or_default();
     let line = |name: &&str| {
         let command = root.get_subcommands().chain([&help]).find(|it| it.get_name() == *name)?;

@@ -78,8 +78,8 @@ fn is_destructive(name: &str) -> bool {
 
 /// Returns whether `typed` abbreviates `name`, or differs by one letter or two swapped letters.
 fn is_misspelling(typed: &str, name: &str) -> bool {
-    let (typed, name) =
-        (typed.trim_matches('-').to_lowercase().replace('_', "-"), name.trim_matches('-'));
+    let typed = typed.trim_matches('-').to_lowercase().replace('_', "-");
+    let name = name.trim_matches('-');
     if (typed.len() >= 3 && name.starts_with(&typed)) || name.split('-').any(|word| word == typed) {
         return true;
     }

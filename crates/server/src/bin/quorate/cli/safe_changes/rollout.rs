@@ -115,8 +115,8 @@ async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String
     }
     let mut text = format::details(ctx, &rollout);
     for change in &rollout.changes {
-        let (operation, name) =
-            (plain_text(&change.change.operation), format::config_name(&rollout, change));
+        let operation = plain_text(&change.change.operation);
+        let name = format::config_name(&rollout, change);
         let remark = match &change.diff {
             None => " (the content is no longer stored, or the diff is too large)",
             Some(diff) if diff.is_masked => " (secrets are masked; pass --reveal to show them)",

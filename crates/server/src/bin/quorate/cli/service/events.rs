@@ -23,7 +23,8 @@ pub(super) async fn show(
     since: Option<String>,
     limit: usize,
 ) -> Result<String> {
-    let (since, limit) = (parameter("since", since), limit.min(MAX_LISTED_EVENTS));
+    let since = parameter("since", since);
+    let limit = limit.min(MAX_LISTED_EVENTS);
     let path = format!("{PATH}/events?{}&{since}limit={limit}", name.query("service"));
     let list: Result<Received<ServiceEventList>> = ctx.server.get_json(&path).await;
     let list = list.inspect_err(|_| seen_namespaces::note(&name.namespace))?;
@@ -94,6 +95,7 @@ pub(super) async fn outage_note(ctx: &CommandContext, name: &ResourceName) -> Re
     let path = format!("{PATH}/instances?{}&limit=1", name.query("service"));
     let list: InstanceList = ctx.server.get_json(&path).await?;
     let Some(outage) = list.service.and_then(|it| it.outage) else { return Ok(String::new()) };
-    let (outage, name) = (describe_outage(outage), shell::quote(&name.to_string()));
+    let outage = describe_outage(outage);
+    let name = shell::quote(&name.to_string());
     Ok(format!("{outage}. For details, run `quorate service events {name}`\n"))
 }

@@ -61,7 +61,8 @@ pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<St
 pub(super) async fn list(ctx: &CommandContext, limit: usize) -> Result<String> {
     let path = format!("{PATH}?{}", ctx.namespace_query());
     let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, ctx.group()).await?;
-    let (mut rows, mut lines) = (Vec::new(), vec![[row(["SERVICE"]), row(COLUMNS)].concat()]);
+    let mut rows = Vec::new();
+    let mut lines = vec![[row(["SERVICE"]), row(COLUMNS)].concat()];
     let mut is_truncated = false;
     'services: for service in services.rows.iter().filter(|it| it.instances > 0) {
         let name = ResourceName::from(&service.name);

@@ -42,7 +42,8 @@ impl Copier<'_> {
     pub(super) async fn configs(&mut self, source: &Inventory) -> Result<Tally> {
         let mut tally = Tally { found: source.configs.len(), ..Tally::default() };
         let mut rows = self.catalog(source).await?;
-        let (mut planned, mut agreed) = (Vec::new(), Vec::new());
+        let mut planned = Vec::new();
+        let mut agreed = Vec::new();
         for (name, config) in &source.configs {
             if let Err(reason) = check_content(name, &config.content) {
                 tally.refused.push(reason.to_string());
@@ -215,7 +216,8 @@ impl Copier<'_> {
     ) -> Result<Rejections<'a>> {
         let (names, changes): (Vec<_>, Vec<_>) =
             changes.into_iter().map(|(name, it)| (name, ConfigChange::from(it))).unzip();
-        let (mut names, mut rejections) = (names.into_iter(), Rejections::new());
+        let mut names = names.into_iter();
+        let mut rejections = Rejections::new();
         for part in split_batches(&changes, false) {
             let mut names: Vec<_> = names.by_ref().take(part.len()).collect();
             let mut remaining = part.to_vec();

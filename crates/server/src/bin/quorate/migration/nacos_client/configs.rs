@@ -386,7 +386,8 @@ impl NacosClient {
     ) -> Result<BTreeMap<ResourceName, ConfigSummary>, NacosApiError> {
         let path =
             format!("/quorate/v1/configs?namespace={}&limit={PAGE_ROWS}", encoded(namespace));
-        let (mut rows, mut after) = (BTreeMap::new(), String::new());
+        let mut rows = BTreeMap::new();
+        let mut after = String::new();
         loop {
             let page = self.get_json(&format!("{path}{after}")).await?;
             let page: ConfigList = serde_json::from_value(page)

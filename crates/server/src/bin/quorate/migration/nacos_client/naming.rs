@@ -289,7 +289,8 @@ impl NacosClient {
     ) -> Result<(), NacosApiError> {
         let Instance { ip, port, cluster, weight, is_healthy, is_enabled, is_ephemeral, metadata } =
             instance;
-        let [port, weight] = [port.to_string(), weight.to_string()];
+        let port = port.to_string();
+        let weight = weight.to_string();
         let [healthy, enabled, ephemeral] =
             [is_healthy, is_enabled, is_ephemeral].map(ToString::to_string);
         let metadata = json!(metadata).to_string();

@@ -43,7 +43,8 @@ pub(super) fn parse(bytes: &[u8], required: &[&str]) -> anyhow::Result<Vec<SqlRo
         let text = str::from_utf8(bytes).ok().with_context(|| {
             format!("line {line} is not valid UTF-8. Export with --default-character-set=utf8mb4")
         })?;
-        let (found, expected) = (text.split('\t').count(), columns.len());
+        let found = text.split('\t').count();
+        let expected = columns.len();
         ensure!(
             found == expected,
             "line {line} has {found} values for {expected} columns. Export without --raw"

@@ -77,7 +77,8 @@ impl FakeCluster {
         let namespace = Some(get("tenant") + &get("namespaceId")).filter(|id| !id.is_empty());
         let namespace = namespace.unwrap_or_else(|| "public".to_owned());
         let name = ResourceName::new(&namespace, &get("group"), &get("dataId"));
-        let (config, beta) = (ItemKey::Config(name.clone()), ItemKey::Beta(name));
+        let config = ItemKey::Config(name.clone());
+        let beta = ItemKey::Beta(name);
         let (key, value) = match (request.method.as_str(), path.trim_start_matches("/nacos/v1")) {
             ("GET", route) => return self.read(route, &get, &namespace, [&config, &beta]),
             ("POST", "/cs/configs") if header("betaIps").is_some() => (beta, Some(get("content"))),

@@ -127,7 +127,8 @@ impl World {
             let network = Rc::<Self>::clone(self);
             Box::new(FakeConnection { network, side, token: Cell::new(None) })
         };
-        let (user, password) = ("nacos".to_owned(), "secret".to_owned());
+        let user = "nacos".to_owned();
+        let password = "secret".to_owned();
         let login = NacosLogin { user, password, transport: connect(Side::Nacos) };
         let nacos = NacosClient::new(NACOS, connect(Side::Nacos), Some(login));
         let quorate = NacosClient::new(QUORATE, connect(Side::Quorate), None);

@@ -66,7 +66,8 @@ fn check(channels: &[ReportedChannel], expected: &str) {
 
 #[test]
 fn end_follows_from_both_connections() {
-    let (config, naming) = (|| open(1000, Listens, "a.yml"), || open(2000, Registers, "web"));
+    let config = || open(1000, Listens, "a.yml");
+    let naming = || open(2000, Registers, "web");
     let next = || open(9500, Listens, "a.yml");
     check(&[config(), naming().with(|it| it.deregistered_ms = Some(9000))], "web Deregistered");
     check(&[config().closed(9000), naming().closed(9000), next()], "web ConnectionLost, -");
@@ -155,17 +156,21 @@ proptest! {
 }
 
 fn check_fleet(plans: Vec<([bool; 5], u64, u64)>) {
-    let (mut channels, mut expected) = (Vec::new(), Vec::new());
+    let mut channels = Vec::new();
+    let mut expected = Vec::new();
     for (port, ([is_first_host, is_web, registers, has_ended, is_clean], startup, rounds)) in
         (0..).zip(plans)
     {
-        let (round, team) = (u64::from(port / 4), usize::from(port % 4));
+        let round = u64::from(port / 4);
+        let team = usize::from(port % 4);
         let opened_ms = 5000 * (round + 1) + u64::from(port % 4);
         let closed_ms = has_ended.then_some(opened_ms + 4500 + 51_000 * rounds);
-        let (user, namespace) = (["shop", "pay"][team / 2], ["n", "m"][team % 2]);
+        let user = ["shop", "pay"][team / 2];
+        let namespace = ["n", "m"][team % 2];
         let place = |it: &mut ClientChannel| {
             it.identity.address = format!("127.0.0.{}", 1 + u8::from(is_first_host));
-            (it.identity.user, it.closed_ms) = (user.to_owned(), closed_ms);
+            it.identity.user = user.to_owned();
+            it.closed_ms = closed_ms;
         };
         channels.push(open(opened_ms, Listens, &format!("{namespace}/a.yml")).with(place));
         let service = ServiceKey::new(namespace, "g", if is_web { "web" } else { "api" }).unwrap();

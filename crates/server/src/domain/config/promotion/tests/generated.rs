@@ -80,7 +80,8 @@ fn exactly_selected_keys_change() {
                 sides.each_ref().map(|(tree, style)| write(format, tree, *style));
             let changes = plan(format, &source, &target, "").changes;
             let apply = |keys: &[&str]| {
-                let (source, mut result) = (read(format, &source), read(format, &target));
+                let source = read(format, &source);
+                let mut result = read(format, &target);
                 keys.iter().for_each(|key| promote(&source, &mut result, key));
                 result
             };

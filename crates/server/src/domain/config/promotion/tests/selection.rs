@@ -22,8 +22,8 @@ fn exclusion_covers_every_profile_and_spelling() {
             "db:\n  {first}: {v}\n  pool: {v}\nl: [{{uri: {v}, id: 1}}]\n---\n{PROFILE}: my-sql\ndb{second}: {v}\n"
         )
     };
-    let (source, target) =
-        (text(["base-url", ".base_url"], "s"), text(["baseUrl", "[BASEURL]"], "p"));
+    let source = text(["base-url", ".base_url"], "s");
+    let target = text(["baseUrl", "[BASEURL]"], "p");
     for (exclude, selected) in [
         ("db.base-url", "db.pool l"),
         ("*.base-url", "db.pool l"),
@@ -179,7 +179,8 @@ fn placeholder_of_omitted_key_gets_warning() {
 
 #[test]
 fn value_replaces_a_mapping_only_if_named_or_pruned() {
-    let (source, target) = ("db:\n#  url: s\n", "db:\n  url: p\n");
+    let source = "db:\n#  url: s\n";
+    let target = "db:\n  url: p\n";
     assert_eq!(plan(Yaml, source, target, "*").content, None);
     assert_eq!(plan(Yaml, source, target, "db").content.unwrap(), "db:\n");
     assert_eq!(plan_all(Yaml, source, target, "").content.unwrap(), "db:\n");

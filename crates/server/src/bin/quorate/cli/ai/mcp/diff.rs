@@ -96,7 +96,8 @@ fn format_diff(diff: &VersionDiffView) -> String {
     let result = if diff.tools.is_empty() {
         "the tools are identical".to_owned()
     } else {
-        let (breaking, unknown) = (count(ChangeImpact::Breaking), count(ChangeImpact::Unknown));
+        let breaking = count(ChangeImpact::Breaking);
+        let unknown = count(ChangeImpact::Unknown);
         let total = pluralize(diff.tools.len(), "tool");
         format!("differences in {total} ({breaking} breaking, {unknown} to review)")
     };

@@ -22,7 +22,8 @@ pub(super) async fn apply(
     let load =
         |kind: RegistryDocument| DocumentMasking::load(ctx, kind, detail.data_id(kind.suffix()));
     let server = load(RegistryDocument::McpServer).await?;
-    let (mut document, mut is_masked) = (json!(detail), false);
+    let mut document = json!(detail);
+    let mut is_masked = false;
     for (field, value) in document.as_object_mut().into_iter().flatten() {
         if value.is_null() || SUMMARY_FIELDS.split(' ').any(|it| it == field) {
             continue;

@@ -160,7 +160,8 @@ fn complete(
         }
     } else {
         let derived = server_json::complete(server, name, version)?;
-        (endpoint, warnings) = (derived.specification, derived.warnings);
+        endpoint = derived.specification;
+        warnings = derived.warnings;
     }
     warnings.extend(catalog::invalid_parts(server).into_iter().map(|path| {
         format!("the MCP Registry API omits {path}: it is invalid in server.json, or has a credential in a URL")

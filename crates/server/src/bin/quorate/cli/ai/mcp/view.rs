@@ -106,7 +106,8 @@ impl McpEndpointView {
         let is_ipv6 = address.contains(':') && !address.starts_with('[');
         let host = if is_ipv6 { format!("[{address}]") } else { address.clone() };
         let slash = if path.is_empty() || path.starts_with('/') { "" } else { "/" };
-        let (scheme, port) = (protocol.as_deref().unwrap_or("http"), plain_text(port));
+        let scheme = protocol.as_deref().unwrap_or("http");
+        let port = plain_text(port);
         let health = if *is_checked == Some(false) { " (not checked)" } else { "" };
         format!("{scheme}://{host}:{port}{slash}{path}{health}")
     }

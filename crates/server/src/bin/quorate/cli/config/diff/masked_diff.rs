@@ -148,7 +148,8 @@ impl CommandContext {
         if before.content == after.content {
             return Ok(String::new());
         }
-        let (mut old_masking, mut new_masking) = (None, None);
+        let mut old_masking = None;
+        let mut new_masking = None;
         if self.is_revealed {
             self.audit_reveal(before.name).await?;
             if after.name != before.name {
@@ -158,7 +159,8 @@ impl CommandContext {
             old_masking = self.masking(before.name).await?;
             new_masking = self.masking(after.name).await?;
         }
-        let (old, new) = (before.version(), after.version());
+        let old = before.version();
+        let new = after.version();
         let diff = ContentDiff::new(
             &DiffOperand {
                 data_id: &before.name.name,

@@ -79,7 +79,8 @@ impl BackupReader<'_> {
     fn read(&self, backup: &FetchedBackup) -> Result<LoadedBackup> {
         let (state, info) = snapshot::read_with_keys(backup.path(), &self.args.key_file.load()?)
             .map_err(quorate_raft::admin::restore::RestoreError::from)?;
-        let (name, origin) = (backup.name().to_owned(), HexId(info.header.cluster_id));
+        let name = backup.name().to_owned();
+        let origin = HexId(info.header.cluster_id);
         print_error(&format!("reading {name}, which ends at revision {}", state.header().revision));
         let pruning = if self.args.prune {
             "; --prune deletes every configuration that it lacks"

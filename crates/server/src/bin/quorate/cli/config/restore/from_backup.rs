@@ -202,7 +202,8 @@ async fn compare(
     let mut keys = past.keys(scope.namespace.as_ref());
     keys.extend(rows.keys());
     for key in keys.into_iter().filter(|key| scope.selects(key.parts())) {
-        let (row, version) = (rows.get(key), past.version(key));
+        let row = rows.get(key);
+        let version = past.version(key);
         if let Some(omission) = scope.exclusion(key.parts()) {
             let md5 = version.content().map(|content| Md5::compute(&content).to_string());
             let differs = md5.as_ref() != row.and_then(|row| row.md5.as_ref());
@@ -360,7 +361,8 @@ impl LoadedPlan {
             Some(_) => Some(to_version(&ctx.fetch_existing(&name).await?.into_inner())),
             None => None,
         };
-        let (past, revision) = (entry.as_ref().map(Into::into), row.map_or(0, |row| row.revision));
+        let past = entry.as_ref().map(Into::into);
+        let revision = row.map_or(0, |row| row.revision);
         if let Some(omission) = invalid_version(key, current.as_ref(), past.as_ref()) {
             report.omissions.push(omission);
             return Ok(());

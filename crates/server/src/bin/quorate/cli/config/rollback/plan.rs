@@ -143,7 +143,9 @@ impl RollbackPlan {
 /// Returns the readable history entries of a revision, oldest first, and the number of changes that
 /// the revision made (0 if unknown).
 async fn entries_of(ctx: &CommandContext, revision: u64) -> Result<(Vec<HistoryRow>, u64)> {
-    let (mut entries, mut total, mut after) = (Vec::new(), 0, String::new());
+    let mut entries = Vec::new();
+    let mut total = 0;
+    let mut after = String::new();
     loop {
         let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE_SIZE}{after}");
         let page: HistoryList = ctx.server.get_json(&path).await?;

@@ -281,7 +281,8 @@ impl ConfigUpload {
     /// Rejects `--prune` unless the input and the flags state exactly what it may delete.
     fn check_flags(&self, ctx: &CommandContext, input: &mut TransferInput) -> Result<()> {
         let prune = matches!(self.mode, ApplyMode::Apply { prune: true });
-        let (path, has_group) = (self.path.display(), self.names.group.is_some());
+        let path = self.path.display();
+        let has_group = self.names.group.is_some();
         match input.layout {
             Layout::File => ensure!(!prune, "--prune requires a directory, but {path} is a file"),
             Layout::Flat => ensure!(

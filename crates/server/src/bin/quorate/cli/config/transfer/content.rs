@@ -65,7 +65,8 @@ fn keep_freezes(file: &str, stored: &str, on_freeze: impl Fn(&Value)) -> Option<
             .retain(|it| !parse_freeze(it, "").is_ok_and(|it| it.window.is_over(clock::unix_ms())));
         Some((policy, freezes))
     };
-    let ((mut policy, mut freezes), (old_policy, old)) = (split(file)?, split(stored)?);
+    let (mut policy, mut freezes) = split(file)?;
+    let (old_policy, old) = split(stored)?;
     let window = |json: &Value| parse_freeze(json, "").ok().map(|it| it.window);
     let listed: Vec<_> = freezes.iter().map(window).collect();
     for freeze in old.iter().filter(|it| !listed.contains(&window(it))) {

@@ -124,7 +124,8 @@ impl ExportFile<'_> {
     }
 
     fn publish_hint(&self) -> String {
-        let (name, path) = (self.file_name(), self.path.display());
+        let name = self.file_name();
+        let path = self.path.display();
         if has_extension(self.path, "sql") {
             return format!(
                 "For a Nacos database dump, run `quorate migrate copy --tables {path}`"

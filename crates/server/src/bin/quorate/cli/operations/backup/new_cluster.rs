@@ -86,7 +86,8 @@ fn open(data_dir: &Path, keys: &Keys) -> Result<Survivor> {
 }
 
 fn summary(verb: &str, state: &State, data_dir: &Path) -> BackupOutput {
-    let (revision, configs) = (state.header().revision.0, state.config_count());
+    let revision = state.header().revision.0;
+    let configs = state.config_count();
     let hash = hex(&state.hash());
     BackupOutput {
         text: format!("{verb} revision {revision}, {configs} configurations, state hash {hash}\n"),
@@ -98,7 +99,8 @@ fn summary(verb: &str, state: &State, data_dir: &Path) -> BackupOutput {
 
 /// Describes a survivor's data, and prints a warning for any damage to it.
 fn survivor_summary(verb: &str, survivor: &Survivor, data_dir: &Path) -> BackupOutput {
-    let (state, damage) = (&survivor.data.state, &survivor.data.damage);
+    let state = &survivor.data.state;
+    let damage = &survivor.data.damage;
     for finding in damage {
         output::print_error(&format!("warning: writes may be missing: {finding}"));
     }
@@ -122,7 +124,8 @@ impl BackupOutput {
 
     /// Adds the identity of the new cluster and the remaining tasks.
     fn with_new_cluster(self, restored: &Restored, dir: &Path, origin: RestoreOrigin<'_>) -> Self {
-        let (directory, start) = (dir.display(), restored.raised_revision);
+        let directory = dir.display();
+        let start = restored.raised_revision;
         if restored.is_clock_unusable {
             output::print_error(&format!(
                 "warning: the system clock is wrong or behind the backup's revision, so the revision \

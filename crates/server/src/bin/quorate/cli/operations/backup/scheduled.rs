@@ -76,7 +76,8 @@ fn describe(report: &BackupReport) -> String {
         return "Scheduled backups are off: this node has no backup_url.\n".to_owned();
     };
     let interval = Duration::from_millis(report.interval_ms.unwrap_or_default());
-    let (keep, daily) = (report.keep.unwrap_or_default(), report.keep_daily.unwrap_or_default());
+    let keep = report.keep.unwrap_or_default();
+    let daily = report.keep_daily.unwrap_or_default();
     let last = report.last_success.as_ref().map_or_else(
         || "none".to_owned(),
         |it| {
@@ -90,7 +91,8 @@ fn describe(report: &BackupReport) -> String {
         output::row(["Next backup", &iso8601(report.next_run_at.unwrap_or_default())]),
     ];
     if let Some(failure) = &report.last_failure {
-        let (time, count) = (iso8601(failure.time), report.consecutive_failures);
+        let time = iso8601(failure.time);
+        let count = report.consecutive_failures;
         let text = format!("{time} on {} ({count} in a row): {}", failure.node, failure.message);
         rows.push(output::row(["Last failure", &text]));
     }
@@ -105,7 +107,8 @@ fn table(backups: &[BackupRow]) -> String {
     let header = output::row(["TIME", "REVISION", "BYTES", "KEY", "URL"]);
     let rows = backups.iter().map(|it| {
         let key = it.key_id.clone().unwrap_or_else(|| "-".to_owned());
-        let (revision, size) = (it.revision.to_string(), it.size_bytes.to_string());
+        let revision = it.revision.to_string();
+        let size = it.size_bytes.to_string();
         output::row([iso8601(it.time), revision, size, key, it.url.clone()])
     });
     output::table(&std::iter::once(header).chain(rows).collect::<Vec<_>>())

@@ -284,7 +284,8 @@ pub(in crate::cli) fn only_cluster<'a>(
         several => {
             let lines = several.iter().map(|ClusterBackups { cluster_id, backups }| {
                 let id = cluster_id.as_deref().unwrap_or("(outside a cluster's directory)");
-                let (newest, count) = (time(backups.first()), backups.len());
+                let newest = time(backups.first());
+                let count = backups.len();
                 let (revision, size) =
                     backups.first().map_or((0, 0), |it| (it.revision, it.size_bytes));
                 format!(
@@ -309,7 +310,8 @@ fn choose(from: &str, clusters: &[ClusterBackups], choice: BackupChoice) -> Resu
         BackupChoice::Before(limit) => backups.iter().find(|it| it.time <= limit),
     };
     let chosen = chosen.ok_or_else(|| {
-        let (oldest, newest) = (time(backups.last()), time(backups.first()));
+        let oldest = time(backups.last());
+        let newest = time(backups.first());
         anyhow!(
             "{from} has no backup for that point in time: its backups span {oldest} to {newest}"
         )

@@ -138,7 +138,8 @@ pub(super) fn details(ctx: &CommandContext, rollout: &RolloutView) -> String {
     ];
     if rollout.required_approvals > 0 || !rollout.approvals.is_empty() {
         let users: Vec<_> = rollout.approvals.iter().map(|it| it.user.as_str()).collect();
-        let (given, required) = (users.len(), rollout.required_approvals);
+        let given = users.len();
+        let required = rollout.required_approvals;
         fields.push(row(["Approvals", &format!("{given} of {required}  {}", users.join(", "))]));
     }
     if rollout.state == RolloutState::Pending {

@@ -88,15 +88,18 @@ pub(in crate::cli::safe_changes) async fn wait(
     id: u64,
     timeout: Option<Duration>,
 ) -> Result<CommandOutput> {
-    let (started, mut printer) = (Instant::now(), ProgressPrinter::new(ctx.is_json));
-    let (mut has_responded, mut failing_since) = (false, None);
+    let started = Instant::now();
+    let mut printer = ProgressPrinter::new(ctx.is_json);
+    let mut has_responded = false;
+    let mut failing_since = None;
     loop {
         let response = ctx.server.get_json(&format!("{ROLLOUTS_PATH}/{id}")).await;
         let is_late = timeout.is_some_and(|timeout| started.elapsed() >= timeout);
         match response {
             Ok(rollout) => {
                 let rollout: Received<RolloutView> = rollout;
-                (has_responded, failing_since) = (true, None);
+                has_responded = true;
+                failing_since = None;
                 printer.update(&rollout);
                 if rollout.state.has_ended() || is_late {
                     return Ok(outcome(ctx, &rollout));

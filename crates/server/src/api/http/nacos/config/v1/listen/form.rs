@@ -101,7 +101,8 @@ struct ListenedKeys {
 fn parse_keys(text: &str, limit: usize) -> Result<ListenedKeys, EarlyResponse> {
     let mut keys: Vec<PolledKey> = Vec::new();
     let mut indexes: HashMap<GroupKey, usize> = HashMap::new();
-    let (mut invalid_keys, mut invalid_count) = (String::new(), 0);
+    let mut invalid_keys = String::new();
+    let mut invalid_count = 0;
     for line in listening_configs::lines(text) {
         let line = line.map_err(|_| invalid_listening_configs())?;
         let md5 = ClientMd5::parse(line.md5);

@@ -71,7 +71,8 @@ pub(super) fn short(
 ) -> Response {
     let mut response = poll_response(app, Bytes::new());
     if version < NO_KEYS_SINCE_VERSION {
-        let (mut old, mut new) = (String::new(), invalid_keys);
+        let mut old = String::new();
+        let mut new = invalid_keys;
         for PolledKey { key, md5: _, tag } in changed {
             old.extend([key.data_id(), ":", key.group(), ";"]);
             write_key(key, *tag, &mut new);

@@ -145,7 +145,8 @@ fn directory_and_its_archive_give_same_result() {
         (".metadata.yml g/a.yaml g/desktop.ini", "", "dev/g/a.yaml", 0),
         ("about.toml dev/g/a", "configs/", "dev/g/a", 0),
     ] {
-        let (files, namespace) = (with_contents(paths), Some("dev"));
+        let files = with_contents(paths);
+        let namespace = Some("dev");
         let mut packed = read_zip(&files, root, namespace).expect(paths);
         packed.notes.clear();
         let input = read_in(&files, namespace, None).expect(paths);

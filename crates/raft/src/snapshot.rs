@@ -16,8 +16,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
-use quorate_core::file_io::at_path;
 use quorate_core::file_io::slow_delete::{discard, is_discarded};
+use quorate_core::file_io::{at_path, create_subdir};
 use quorate_core::store::State;
 use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
 
@@ -363,8 +363,9 @@ impl SnapshotDir {
         let cluster = self.cluster_id.get().copied().unwrap_or_default();
         let throttle = |bytes| self.throttle(host, bytes);
         let previous = last_built.as_ref();
-        let written =
-            snapshot::write_reusing(state, cluster, &temp_path, &self.keys, previous, throttle);
+        let written = self.recreate_dir(host).and_then(|()| {
+            snapshot::write_reusing(state, cluster, &temp_path, &self.keys, previous, throttle)
+        });
         let written = written.and_then(|(_, blocks)| {
             failpoint::point("snapshot-written");
             snapshot::finish_rename(&temp_path, &path)?;
@@ -384,6 +385,17 @@ impl SnapshotDir {
         self.prune();
         failpoint::point("snapshot-pruned");
         Ok(RaftSnapshot { meta, snapshot: file })
+    }
+
+    /// Creates the directory again if it has been deleted. Blocking.
+    fn recreate_dir(&self, host: &Host) -> Result<(), SnapshotFileError> {
+        let Some(parent) = self.dir.parent().filter(|_| !self.dir.exists()) else { return Ok(()) };
+        let created = create_subdir(&self.dir).and_then(|()| host.sync_dir(parent));
+        created.map_err(|error| SnapshotFileError::Io {
+            path: self.dir.clone(),
+            op: "create",
+            source: at_path(&self.dir)(error),
+        })
     }
 
     /// Verifies a received file, gives it its final name, and returns its state. Blocking.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::backup::restore;
+use super::stopped_node::purge_log;
 use crate::auth::fixture::{AuthCluster, PASSWORD, config_path, log_in};
 use crate::harness::{
     Client, Cluster, Key, Node, Options, READY_TIMEOUT, TestRng, assert_holds, quorate, wait_until,
@@ -110,6 +111,28 @@ async fn missing_identity_file_is_rewritten() {
     cluster.wait_ready().await;
     let after = cluster.client(0).state().await.unwrap();
     assert_eq!((after.node_id, after.cluster_id), (before.node_id, before.cluster_id));
+    assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("kept"));
+}
+
+/// Once the log has been purged, a restart needs the snapshot or the on-disk store.
+#[tokio::test]
+async fn missing_snapshot_is_rewritten() {
+    let mut cluster = Cluster::start_standalone(&Options::small_log()).await;
+    let key = Key::new("k");
+    let data = cluster.nodes()[0].data_dir();
+    purge_log(&cluster).await;
+    cluster.client(0).publish(&key, "kept").await.acknowledged();
+    delete(&data.join("sled")).await;
+    delete(&data.join("snapshot")).await;
+    wait_until("a new snapshot", READY_TIMEOUT, async || {
+        let mut files = fs::read_dir(data.join("snapshot")).ok()?.flatten();
+        files.find(|it| it.file_name().to_string_lossy().ends_with(".snap"))
+    })
+    .await;
+    assert!(!cluster.nodes()[0].log().contains(ALARM));
+    cluster.kill_all();
+    cluster.start_all();
+    cluster.wait_ready().await;
     assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("kept"));
 }
 

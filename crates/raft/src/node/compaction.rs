@@ -1,5 +1,5 @@
 //! Background maintenance: takes snapshots by log size and age, purges the log behind them, and
-//! rebuilds a failed on-disk store.
+//! replaces a deleted snapshot or a failed on-disk store.
 
 pub(crate) mod discarded_files;
 pub(crate) mod snapshotter;
@@ -56,6 +56,8 @@ pub(crate) struct Maintenance {
     /// snapshot.
     backlog: CompactionBacklog,
     retry_delay: Duration,
+    /// Whether the previous check did not find the current snapshot's file.
+    was_snapshot_missing: bool,
     rebuilt_at: Option<Instant>,
     /// The reason why the last rebuild could not begin.
     rebuild_obstacle: Option<String>,
@@ -118,6 +120,7 @@ impl Maintenance {
             last_attempt: Instant::now(),
             backlog,
             retry_delay: MIN_RETRY_DELAY,
+            was_snapshot_missing: false,
             rebuilt_at: None,
             rebuild_obstacle: None,
         }
@@ -131,6 +134,7 @@ impl Maintenance {
                     .drop_matching(|it| matches!(it, AlarmKind::Snapshot | AlarmKind::Store));
                 continue;
             }
+            self.replace_missing_snapshot().await;
             self.snapshot().await;
             self.report_snapshot_failures();
             if self.purge().await.is_err() {
@@ -144,6 +148,19 @@ impl Maintenance {
                 // Ignore a panic of the deletion, because the next iteration retries it.
                 drop(self.tasks.host().run_blocking(move || receiver.delete_abandoned()).await);
             }
+        }
+    }
+
+    /// Replaces a snapshot that has been deleted. A restart needs it once the log has been purged.
+    async fn replace_missing_snapshot(&mut self) {
+        let is_missing = self.snapshotter.is_file_missing().await;
+        // Wait for a second check, because the whole data directory may be in the middle of its deletion.
+        let is_confirmed = is_missing && self.was_snapshot_missing;
+        self.was_snapshot_missing = is_missing;
+        // A failed build has its own retries.
+        let is_failing = self.replica.snapshots.failures().count > 0;
+        if is_confirmed && !is_failing && !self.log.is_missing().await {
+            self.snapshotter.replace_if_damaged().await;
         }
     }
 

@@ -65,6 +65,17 @@ impl Snapshotter {
         }
     }
 
+    /// Returns whether the current snapshot's file has been deleted or moved.
+    pub(super) async fn is_file_missing(&self) -> bool {
+        let host = self.tasks.host();
+        let Some(current) = self.replica.snapshots.current().filter(|_| !host.is_simulated())
+        else {
+            return false;
+        };
+        let exists = host.run_blocking(move || current.snapshot.path().try_exists()).await;
+        matches!(exists, Ok(Ok(false)))
+    }
+
     /// Reads the whole current snapshot, and returns whether it is corrupt or missing.
     async fn is_damaged(&self) -> bool {
         let snapshots = Arc::clone(&self.replica.snapshots);

@@ -211,6 +211,18 @@ async fn start_handles_each_read_only_file() {
 }
 
 #[tokio::test]
+async fn corrupt_row_file_is_named_when_no_snapshot_can_replace_it() {
+    let mut cluster = stopped_node().await;
+    let data = cluster.nodes()[0].data_dir();
+    snapshots(&data).iter().for_each(|path| fs::remove_file(path).unwrap());
+    let rows = data.join(STORE_FILES[1]);
+    let inverted: Vec<u8> = fs::read(&rows).unwrap().iter().map(|byte| !byte).collect();
+    fs::write(&rows, inverted).unwrap();
+    let error = failed_start(&mut cluster).await;
+    assert!(error.contains("is incomplete") && error.contains("rows.00000000"), "{error}");
+}
+
+#[tokio::test]
 async fn files_of_another_user_are_not_reported_as_lost() {
     let mut cluster = stopped_node().await;
     let data = cluster.nodes()[0].data_dir();

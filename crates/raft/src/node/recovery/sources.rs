@@ -184,9 +184,15 @@ impl StateSources {
         match (unreadable, log.purged) {
             (Some(file), _) if !(has_start && has_end) => Err(StartError::Inaccessible(file)),
             (_, Some(purged)) if !has_start => {
+                let store = match &self.store {
+                    StoreCondition::Unusable { reason, .. } => {
+                        format!(". The on-disk store is unusable: {reason}")
+                    }
+                    StoreCondition::Absent | StoreCondition::Valid(_) => String::new(),
+                };
                 let problem = format!(
                     "the data in {} is incomplete: the Raft log starts after index {}, and no valid \
-                     snapshot covers the earlier entries",
+                     snapshot covers the earlier entries{store}",
                     self.data_dir.display(),
                     purged.index
                 );

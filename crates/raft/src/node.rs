@@ -76,6 +76,7 @@ use crate::peer::query::PeerQueryHandler;
 use crate::types::{Member, NodeId};
 
 pub use self::readiness::Staleness;
+pub use crate::integrity::advice::RECOVERY_ADVICE;
 pub use crate::peer::MAX_COMMAND_BYTES;
 
 /// Time for which the client connection limit must be exhausted before it raises an alarm.

@@ -9,10 +9,11 @@ use std::path::Path;
 use crate::log::watermark::WatermarkRecord;
 
 /// The remedy for the permanent loss of a quorum. It follows a condition such as "if their data is
-/// lost".
-pub(crate) const RECOVERY_ADVICE: &str = "keep this node's data, which may be newer than any backup: \
-     save it with `quorate backup --stale FILE`, then stop all nodes and run `quorate cluster recover \
-     --data-dir DIR` on the surviving node with the highest revision";
+/// lost". The backups come first, because a running node may have its data only in memory.
+pub const RECOVERY_ADVICE: &str = "keep this node's data, which may be newer than any backup: save \
+     each running node's data with `quorate backup --stale FILE`, then stop all nodes and run `quorate \
+     cluster recover --data-dir DIR` on the surviving node with the highest revision, or restore its \
+     backup if its data directory is lost";
 
 const REJOIN: &str = "move the node's data directory aside and start it with an empty one, so that \
      it rejoins with a new ID";

@@ -83,9 +83,8 @@ fn no_leader_alarm(
         ),
         format!(
             "{remedy}. If all running voters lack that entry, one has an outdated data directory: \
-             start a voter that has the entry, or stop all nodes and run `quorate cluster recover \
-             --data-dir DIR` on {address}. To give up the newer writes instead, stop {address} and \
-             restart the voters"
+             start a voter that has the entry. Otherwise, {RECOVERY_ADVICE}. To give up the newer \
+             writes instead, stop {address} and restart the voters"
         ),
     )
 }

@@ -68,8 +68,8 @@ pub(super) fn conflict_alarm(
         ),
         ConflictSituation::Serving if may_be_survivor => format!(
             "correct `peers`, or keep the data of {best}, which has more configurations: if its \
-             cluster lost its quorum, stop all nodes and run `quorate cluster recover --data-dir \
-             DIR` there; otherwise, set this node's data aside with `{join}`"
+             cluster lost its quorum, save its data with `quorate backup --stale FILE`, stop all nodes \
+             and run `quorate cluster recover --data-dir DIR` there; otherwise, set this node's data aside with `{join}`"
         ),
         ConflictSituation::Serving if is_preferred => format!(
             "correct `peers`, or save the data of each of those nodes with `quorate backup --stale \

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_raft::node::Node;
 use quorate_raft::node::status::Status;
+use quorate_raft::node::{Node, RECOVERY_ADVICE};
 use serde_json::json;
 
 use super::report::{
@@ -68,11 +68,10 @@ fn is_covered(code: AlarmCode, report: &ProblemReport) -> bool {
 }
 
 fn unreachable(status: &Status, code: AlarmCode) -> RaisedAlarm {
-    let (effect, last_resort) = if code == AlarmCode::QuorumLost {
-        ("Writes fail", "run `quorate cluster recover` on a surviving node")
-    } else {
-        ("Writes continue", "replace or remove the member")
-    };
+    let is_quorum_lost = code == AlarmCode::QuorumLost;
+    let can_write = !is_quorum_lost && status.leader.is_some();
+    let effect = if can_write { "Writes continue" } else { "Writes fail" };
+    let last_resort = if is_quorum_lost { RECOVERY_ADVICE } else { "replace or remove the member" };
     let count = status.members.iter().filter(|member| !member.is_reachable).count();
     let local = &status.local_member.http;
     let total = status.members.len();

@@ -10,6 +10,7 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"time"
 
 	api "github.com/GIT_USER_ID/GIT_REPO_ID"
 )
@@ -49,6 +50,11 @@ func change(ctx context.Context, client *api.APIClient, dataID string) {
 		{Count: api.PtrInt64(1), Bake: bake},
 		{Percent: api.PtrInt32(100), Bake: bake},
 	}}})
+	request.SetNotAfter(api.RolloutRequestNotAfter{Int64: api.PtrInt64(time.Now().Add(time.Hour).UnixMilli())})
+	saved, err := json.Marshal(request)
+	check(err == nil, err)
+	err = json.Unmarshal(saved, request)
+	check(err == nil, err)
 	created := must(client.RolloutsAPI.CreateRollout(ctx).RolloutRequest(*request).Execute())
 	rollout := must(client.RolloutsAPI.GetRollout(ctx, created.Id).Diff(true).Execute())
 	check(rollout.Strategy.Steps[1].GetCount() == 1, rollout)

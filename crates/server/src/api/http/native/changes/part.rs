@@ -69,8 +69,9 @@ pub(crate) struct PublishPart {
     #[serde(default)]
     #[cfg_attr(test, schemars(length(max = field_limits::MAX_DATA_KEY_UNITS)))]
     encrypted_data_key: String,
-    /// Compare-and-swap: the config must exist and its current content must have this MD5.
-    #[cfg_attr(test, schemars(pattern("^[0-9a-f]{32}$")))]
+    /// Compare-and-swap: the config must exist and its current content must have this MD5, in
+    /// lowercase hexadecimal digits.
+    // A Go client cannot validate a pattern on a nullable field, and would reject every change.
     expected_md5: Option<String>,
     /// Precondition: the config must not exist (new), must exist (old), or either (any).
     #[serde(default)]
@@ -89,7 +90,7 @@ pub(crate) struct RemovePart {
     group: String,
     #[cfg_attr(test, schemars(length(max = DataId::MAX_CHARS)))]
     data_id: String,
-    #[cfg_attr(test, schemars(pattern("^[0-9a-f]{32}$")))]
+    /// Compare-and-swap, as in a publish.
     expected_md5: Option<String>,
     /// Precondition: with old, the config must exist. new is not valid for a remove.
     #[serde(default)]

@@ -145,7 +145,7 @@ tracked_changes() { git status --porcelain --untracked-files=no 2>/dev/null; }
 # including uncommitted and untracked ones. A renamed file appears under both names.
 changed_files() {
   local base=$1 fork
-  [ -n "$base" ] || base=$(git rev-parse --verify --quiet '@{upstream}' 2>/dev/null) || base=main
+  [ -n "$base" ] || base=$(git rev-parse --verify --quiet 'main@{upstream}' 2>/dev/null) || base=main
   fork=$(git merge-base "$base" HEAD) || { echo "cannot compare with '$base'; name a branch or commit" >&2; return 1; }
   git -c core.quotePath=false diff --name-only --no-renames "$fork" &&
     git -c core.quotePath=false ls-files --others --exclude-standard

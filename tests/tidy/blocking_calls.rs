@@ -29,7 +29,7 @@ fn find(folders: &[&str], calls: &[&str], allowed: &[&str]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in files().iter().filter(|file| file.is_source()) {
         let Some(path) = folders.iter().find_map(|it| file.path.strip_prefix(it)) else { continue };
-        let is_test = path.contains("tests") || path.starts_with("domain/released_");
+        let is_test = path.contains("tests") || path.starts_with("released_formats");
         if is_test || path.starts_with("bin/") || allowed.iter().any(|it| path.starts_with(it)) {
             continue;
         }

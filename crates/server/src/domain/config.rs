@@ -1,4 +1,17 @@
-//! Publishes, reads and deletes single configs.
+//! The operations on configs. This file publishes, reads and deletes single ones.
+//!
+//! - [`request`], [`propose`]: a publish, and the one path by which writes pass the policy.
+//! - [`atomic_changes`], [`bulk`], [`dry_run`], [`write_report`], [`omissions`]: several writes,
+//!   and their reports.
+//! - [`field_limits`], [`capacity`], [`content_check`], [`validation`]: the checks of a write.
+//!   [`registry_check`], [`registry_gaps`], [`dubbo`]: those for the configs that programs maintain.
+//! - [`client_read`], [`long_poll`], [`poll_switches`]: the reads of clients.
+//! - [`listeners`], [`listener_clients`], [`read_tracker`]: the clients that wait for a change.
+//! - [`list`], [`search`], [`content_search`], [`gray_list`]: lists and searches.
+//! - [`history`], [`key_history`], [`restore`]: earlier versions.
+//! - [`masking`]: hides secrets. [`promotion`], [`profile_pairs`]: the plans between environments.
+//! - [`freezes`]: edits the freezes in a namespace's policy.
+//! - [`large_content`]: content that a gRPC client may be unable to receive.
 
 pub mod atomic_changes;
 pub(crate) mod bulk;
@@ -41,13 +54,13 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::{ClientLabels, GrayRule, PublishedVersions};
-use quorate_core::model::history::MAX_NOTE_CHARS;
 use quorate_core::store::ResolvedConfig;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use self::field_limits::MAX_TAGS;
+use self::field_limits::check_rule;
+pub(crate) use self::field_limits::{check_author, check_fields};
 use self::listeners::{AwaitedListeners, DeliveryReport, Wait};
 use self::propose::{propose_config_write, propose_or_bypass};
 pub(crate) use self::request::{
@@ -56,7 +69,7 @@ pub(crate) use self::request::{
 };
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::is_conflict;
-use crate::auth::{Allowed, MAX_AUTHOR_UNITS, Read, Write};
+use crate::auth::{Allowed, Read, Write};
 use crate::domain::policy::emergency::Emergency;
 use crate::domain::policy::enforce::PolicyOverride;
 
@@ -374,125 +387,7 @@ fn ignore_not_found(
     }
 }
 
-/// Checks the length of the metadata fields, in UTF-16 code units. Nacos has no explicit limit for
-/// the application name, the encrypted data key and the author, so their limits here are the widths
-/// of the matching columns in Nacos's database.
-///
-/// # Errors
-/// [`OperationError::FieldTooLong`], [`OperationError::FieldDoesNotFit`], and those of
-/// [`check_author`].
-pub(crate) fn check_fields(
-    metadata: &ConfigMetadata,
-    write_source: &WriteSource,
-) -> Result<(), OperationError> {
-    let ConfigMetadata {
-        app,
-        tags,
-        description,
-        used_for,
-        effect,
-        schema,
-        encrypted_data_key,
-        keeps_type: _,
-    } = metadata;
-    let all_tags = tags.as_deref().unwrap_or_default();
-    // Trailing empty tags are ignored.
-    let tags = || all_tags.trim_end_matches(',').split(',');
-    if tags().count() > MAX_TAGS {
-        return Err(OperationError::FieldTooLong(format!("too much config_tags, over {MAX_TAGS}")));
-    }
-    let described = [
-        ("config_tags", all_tags, field_limits::MAX_ALL_TAGS_UNITS),
-        ("desc", description.as_str(), field_limits::MAX_DESCRIPTION_UNITS),
-        ("use", used_for, field_limits::MAX_USE_UNITS),
-        ("effect", effect, field_limits::MAX_EFFECT_UNITS),
-        ("schema", schema, field_limits::MAX_SCHEMA_UNITS),
-    ];
-    let too_long = tags().map(|tag| ("tag", tag, field_limits::MAX_TAG_UNITS)).chain(described);
-    if let Some((name, _, limit)) = { too_long }.find(|(_, text, limit)| exceeds(text, *limit)) {
-        return Err(OperationError::FieldTooLong(format!("too long {name}, over {limit}")));
-    }
-    let app = app.as_deref().unwrap_or_default();
-    check_column("the application name (appName)", app, field_limits::MAX_APP_UNITS)?;
-    check_column("encryptedDataKey", encrypted_data_key, field_limits::MAX_DATA_KEY_UNITS)?;
-    check_author(write_source)
-}
-
-fn check_column(field: &'static str, text: &str, limit: usize) -> Result<(), OperationError> {
-    if exceeds(text, limit) {
-        Err(OperationError::FieldDoesNotFit { field, limit })
-    } else {
-        Ok(())
-    }
-}
-
 /// Converts the optional note that describes a change to its stored form: trimmed, or empty.
 pub(crate) fn read_note(note: Option<&str>) -> String {
     note.unwrap_or_default().trim().to_owned()
-}
-
-/// Checks the author's name and note, which every history entry stores.
-///
-/// # Errors
-/// [`OperationError::InvalidNote`], or [`OperationError::FieldDoesNotFit`] for the name.
-pub(crate) fn check_author(write_source: &WriteSource) -> Result<(), OperationError> {
-    let note = &write_source.note;
-    if note.chars().nth(MAX_NOTE_CHARS).is_some() || note.contains(char::is_control) {
-        return Err(OperationError::InvalidNote);
-    }
-    check_column("the author's name", &write_source.user, MAX_AUTHOR_UNITS)
-}
-
-/// Limits the size of a gray release rule, which is evaluated for every listener.
-fn check_rule(rule: &GrayRule) -> Result<(), OperationError> {
-    const LIMIT: usize = 65_535;
-    if rule.expression().len() > LIMIT {
-        return Err(OperationError::FieldTooLong(format!("too long betaIps, over {LIMIT}")));
-    }
-    Ok(())
-}
-
-fn exceeds(text: &str, limit: usize) -> bool {
-    text.len() > limit && text.encode_utf16().nth(limit).is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn metadata_fields_have_length_limits() {
-        let with = |change: fn(&mut ConfigMetadata, String), length: usize| {
-            let mut metadata = ConfigMetadata::default();
-            change(&mut metadata, "x".repeat(length));
-            check_fields(&metadata, &WriteSource::default())
-                .err()
-                .map(|failure| failure.status().as_u16())
-        };
-        type Change = fn(&mut ConfigMetadata, String);
-        let fields: [(Change, usize, u16); 8] = [
-            (|it, text| it.tags = Some(text.replace('x', ",")), 1024, 400),
-            (|it, text| it.tags = Some(text), 64, 400),
-            (|it, text| it.description = text, 128, 400),
-            (|it, text| it.used_for = text, 32, 400),
-            (|it, text| it.effect = text, 32, 400),
-            (|it, text| it.schema = text, 32_768, 400),
-            (|it, text| it.app = Some(text), 128, 500),
-            (|it, text| it.encrypted_data_key = text, 1024, 500),
-        ];
-        for (change, limit, status) in fields {
-            assert_eq!((with(change, limit), with(change, limit + 1)), (None, Some(status)));
-        }
-        for (tags, rejection) in
-            [("a,b,c,d,e", false), ("a,b,c,d,e,,", false), ("a,b,c,d,e,f", true)]
-        {
-            let metadata =
-                ConfigMetadata { tags: Some(tags.to_owned()), ..ConfigMetadata::default() };
-            assert_eq!(
-                check_fields(&metadata, &WriteSource::default()).is_err(),
-                rejection,
-                "{tags}"
-            );
-        }
-    }
 }

@@ -2,6 +2,7 @@
 //! registry and are visible at once. Everything else is replicated as KV entries.
 //!
 //! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
+//! - [`connection_instances`], [`metadata_edit`]: a connection's deregistrations, and metadata edits.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`draining`]: the precedence of operators, applications and heartbeats over `enabled`.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.

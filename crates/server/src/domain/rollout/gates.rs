@@ -4,6 +4,7 @@
 //! - [`listeners`], [`instances`]: the clients that one node reports.
 //! - [`sample`], [`baseline`]: the clients on all nodes, now and at the start of a step.
 //! - [`roster`], [`stops`]: a config's clients over the whole rollout, and one application's losses.
+//! - [`roles`]: the clients that count, as opposed to jobs and starting pods.
 //! - [`canary`], [`share`]: the order in which clients join the cohort, and a fraction of them.
 //! - [`delivery`], [`clients`], [`external`], [`prometheus`], [`probe`]: the verdict of each gate.
 //! - [`monitor`], [`runner`]: the measurements of one step, and the leader's entry point.

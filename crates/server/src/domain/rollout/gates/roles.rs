@@ -104,11 +104,11 @@ impl<'a> ClientRoles<'a> {
     }
 
     /// Returns whether a run shows that its application is not a job. All runs of a job begin during
-    /// the rollout and end soon, without a crash.
+    /// the rollout and end soon, and none loses its connection while it has an instance.
     fn rules_out_job(&self, client: &ConfigClient) -> bool {
         let ran_at_start = self.predates_rollout(client)
             && client.end.is_none_or(|end| end.time_ms > self.since_ms);
-        let has_crashed = client.end_kind() == Some(EndKind::ConnectionLost);
-        ran_at_start || self.sample.has_lasted(client) || has_crashed
+        let was_lost = client.end_kind() == Some(EndKind::ConnectionLost);
+        ran_at_start || self.sample.has_lasted(client) || was_lost
     }
 }

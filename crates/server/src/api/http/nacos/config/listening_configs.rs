@@ -1,7 +1,7 @@
 //! The long poll wire format: parses `Listening-Configs` into lines of fields, and encodes changed
 //! keys.
 //!
-//! This module handles syntax only; `v1/listen.rs` interprets the fields.
+//! This module handles syntax only; `v1/listen/form.rs` interprets the fields.
 
 use std::borrow::Cow;
 

@@ -46,11 +46,11 @@ pub(super) struct CreateRolloutBody {
     #[cfg_attr(test, schemars(with = "Option<super::request_schema::RequestedStrategy>"))]
     strategy: Option<Value>,
     /// Earliest start. Unix milliseconds or RFC 3339.
-    #[cfg_attr(test, schemars(extend("type" = ["integer", "string", "null"], "format" = "int64")))]
+    #[cfg_attr(test, schemars(with = "Option<super::request_schema::RequestedTime>"))]
     not_before: Option<Value>,
     /// Latest start; by default 1 hour after notBefore, or else in 7 days. Unix milliseconds or RFC
     /// 3339.
-    #[cfg_attr(test, schemars(extend("type" = ["integer", "string", "null"], "format" = "int64")))]
+    #[cfg_attr(test, schemars(with = "Option<super::request_schema::RequestedTime>"))]
     not_after: Option<Value>,
     /// One line without control characters.
     #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]

@@ -1,5 +1,5 @@
-//! The schema of a strategy in a request. `Strategy::parse` reads a strategy field by field, so
-//! that each error can name its field, and has no serde type to derive the schema from.
+//! The schemas of the strategy and the times in a request. The handler reads them field by field, so
+//! that each error can name its field, and has no serde types to derive the schemas from.
 
 #![expect(dead_code, reason = "only the schemas of these types are used")]
 
@@ -8,6 +8,14 @@ use schemars::JsonSchema;
 use crate::domain::policy::strategy::MAX_STEPS;
 use crate::domain::policy::strategy::gate_spec::{GateSpec, MAX_GATES};
 use crate::domain::policy::strategy::step::OnUnknown;
+
+// With a list of types instead of alternatives, generated clients hold the number in 32 bits.
+#[derive(JsonSchema)]
+#[schemars(untagged, inline)]
+pub(super) enum RequestedTime {
+    Milliseconds(i64),
+    Text(String),
+}
 
 #[derive(JsonSchema)]
 #[schemars(untagged, inline)]

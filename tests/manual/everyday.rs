@@ -19,7 +19,7 @@ const SETTLE: &str =
 fn normalize(output: &str) -> String {
     let replacements = [
         (r"\d{4}-\d\d-\d\dT[\d:.]+(Z|\+00:00)", "TIME"),
-        (r"(?m)(revision |^|\.yaml +)\d+\b", "${1}N"),
+        (r"(?m)(revision |^|(?:\.yaml|current|outdated) +)\d+\b", "${1}N"),
         (" +", " "),
     ];
     replacements.into_iter().fold(output.trim().to_owned(), |text, (pattern, replacement)| {

@@ -7,17 +7,18 @@
 //! A node that leaves its cluster for another one moves its data into a subdirectory, which is
 //! itself a valid data directory. It has a new identity from its next start.
 
+mod durable_file;
 mod substitute;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use quorate_core::file_io::retry_on_fd_exhaustion;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
+pub use self::durable_file::{stream_durably, write_durably};
 use super::data_dir_layout::{self, MoveError, SET_ASIDE_PREFIX, SecretSource};
 use super::version::FEATURE_LEVEL;
 use crate::host::Host;
@@ -323,7 +324,7 @@ impl Identity {
         let identity = Self { cluster_id: Some(cluster_id), starts: 1, ..new };
         let marker = data_dir.join(RESTORE_MARKER);
         identity.write_with(|path, text| {
-            overwrite_in_place(&marker, text)?;
+            durable_file::overwrite_in_place(&marker, &mut |file| file.write_all(text))?;
             fs::rename(&marker, path)?;
             sync_directory_of(path)
         })
@@ -429,51 +430,6 @@ impl Identity {
 /// Returns whether a directory without an identity holds an interrupted restore.
 pub(crate) fn has_interrupted_restore(data_dir: &Path) -> bool {
     data_dir.join(RESTORE_MARKER).exists()
-}
-
-/// Maximum size of a file for which `write_durably` keeps a spare copy to reserve disk space.
-const SMALL_BYTES: usize = 4096;
-
-/// Replaces a file atomically: writes a temporary file, fsyncs it, renames it and fsyncs the
-/// directory.
-///
-/// A small file is swapped with the old file, whose blocks the next write reuses. That write needs
-/// no free space, so a node can start on a full disk, serve reads and possibly free space.
-///
-/// # Errors
-/// Returns the file system's error.
-pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temp_path = path.with_extension("tmp");
-    match overwrite_in_place(&temp_path, bytes) {
-        // Replace a spare file that another user has left.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && temp_path.exists() => {
-            fs::remove_file(&temp_path).and_then(|()| overwrite_in_place(&temp_path, bytes))?;
-        }
-        written => written?,
-    }
-    let is_small = bytes.len() <= SMALL_BYTES;
-    let is_exchanged =
-        is_small && renameat_with(CWD, &temp_path, CWD, path, RenameFlags::EXCHANGE).is_ok();
-    if !is_exchanged {
-        fs::rename(&temp_path, path)?;
-    }
-    sync_directory_of(path)?;
-    if is_small && !is_exchanged {
-        // Create the spare file: this is the first write, or the file system cannot exchange files.
-        // Ignore a failure, because only a start on a full disk needs the spare.
-        drop(fs::write(temp_path, bytes));
-    }
-    Ok(())
-}
-
-/// Overwrites a file in place, reusing its blocks.
-fn overwrite_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut options = File::options();
-    options.create(true).write(true).truncate(false);
-    let mut file = retry_on_fd_exhaustion(|| options.open(path))?;
-    file.write_all(bytes)?;
-    file.set_len(bytes.len() as u64)?;
-    file.sync_all()
 }
 
 pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {

@@ -99,7 +99,8 @@ async fn report_clients(
     server: &Server,
     params: ClientsParams,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
-    let ClientsParams { address_hash, scope, is_indexed, has_past_reads } = params;
+    let ClientsParams { address_hash, scope, is_indexed, has_past_reads, closed_within_ms } =
+        params;
     let app = server.app();
     let server = server.clone();
     let is_list = matches!(scope, None | Some(ClientScope::All));
@@ -121,6 +122,7 @@ async fn report_clients(
             Some(ClientScope::At(addresses)) if is_indexed => {
                 local::indexed_report(sources, addresses)
             }
+            Some(ClientScope::ClosedReaders) => local::closed_readers(sources, closed_within_ms),
             Some(scope) if has_past_reads => local::report_with_past_reads(sources, scope),
             scope => local::report(sources, scope.as_ref(), address_hash.as_deref()),
         })
@@ -266,9 +268,14 @@ async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, Que
 
 async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>, QueryFailure> {
     let app = server.app().clone();
-    // A flush itself queries the receipts, so that query cannot wait for one.
-    if !matches!(query, TimelineQuery::ConfigReceipts(_)) {
-        app.timeline.flush().await;
+    match &query {
+        TimelineQuery::ServiceEvents(service) => {
+            app.timeline.flush(std::slice::from_ref(service)).await
+        }
+        TimelineQuery::ServiceActivity(services) => app.timeline.flush(services).await,
+        TimelineQuery::Turnover => app.timeline.flush(&[]).await,
+        // A flush itself queries the receipts, so that query cannot wait for one.
+        TimelineQuery::ConfigReceipts(_) => {}
     }
     let report = move || match query {
         TimelineQuery::ServiceEvents(service) => {

@@ -37,7 +37,7 @@ pub(super) async fn stop(
     let saved = drained.min(Instant::now() + SIDE_FILE_TIMEOUT);
     tokio::join!(
         step("instance cache", saved, app.naming.stop()),
-        step("service timeline", saved, app.timeline.flush())
+        step("service timeline", saved, app.timeline.flush(&[]))
     );
     node.polls().close();
     tasks.stop();

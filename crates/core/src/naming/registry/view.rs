@@ -189,6 +189,12 @@ impl Registry {
         superseded_clients.map(|latest| latest.client.clone()).collect()
     }
 
+    /// Returns an equal key, which shares its memory with the registry's if the service has records.
+    #[must_use]
+    pub fn shared_key(&self, service: &ServiceKey) -> ServiceKey {
+        self.read().services.get_key_value(service).map_or(service, |(key, _)| key).clone()
+    }
+
     /// Returns whether any client has registered instances of a service.
     #[must_use]
     pub fn is_published(&self, service: &ServiceKey) -> bool {
@@ -229,12 +235,21 @@ impl Registry {
         &self,
         only: Option<&str>,
     ) -> Vec<(ClientId, SetId, ServiceKey, Arc<[Instance]>)> {
+        self.published_by(|client, _| only.is_none_or(|only| only == client.as_str()))
+    }
+
+    /// Like [`Registry::published`], for the clients and record sets that `select` accepts.
+    pub fn published_by(
+        &self,
+        select: impl Fn(&ClientId, SetId) -> bool,
+    ) -> Vec<(ClientId, SetId, ServiceKey, Arc<[Instance]>)> {
         let contents = self.read();
         let mut published = Vec::new();
         for (key, service) in &contents.services {
             for ((client, set), RecordState { record, .. }) in &service.records {
-                let RecordData::Live(instances) = &record.data else { continue };
-                if only.is_none_or(|only| only == client.as_str()) {
+                if select(client, *set)
+                    && let RecordData::Live(instances) = &record.data
+                {
                     published.push((client.clone(), *set, key.clone(), Arc::clone(instances)));
                 }
             }

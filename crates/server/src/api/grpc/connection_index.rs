@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::Server;
 use super::connection::Connection;
 use crate::domain::clients::model::address_index::AddressIndex;
-use crate::domain::clients::model::facts::{ChannelFacts, connection_id};
-use crate::domain::clients::model::sources::{ChannelSelector, ConnectionSource};
+use crate::domain::clients::model::facts::connection_id;
+use crate::domain::clients::model::sources::{ChannelSelector, ConnectionSource, OpenConnections};
 
 /// The connections that are set up, by channel ID and by reported address.
 #[derive(Default)]
@@ -31,20 +31,20 @@ impl ConnectionIndex {
 }
 
 impl ConnectionSource for Server {
-    fn select(&self, select: ChannelSelector<'_>) -> Vec<ChannelFacts> {
+    fn select(&self, select: ChannelSelector<'_>) -> OpenConnections {
         let mut all = self.registered_connections();
         all.retain(|it| {
             select([&it.reported_address(), &it.peer.ip().to_string()], &it.history.lock())
         });
-        all.iter().filter_map(|it| it.facts()).collect()
+        Box::new(all.into_iter().filter_map(|it| it.facts()))
     }
 
-    fn at(&self, addresses: &BTreeSet<String>) -> Vec<ChannelFacts> {
+    fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections {
         let index = self.index.lock();
         let ids = index.by_address.ids(addresses);
         let found: Vec<_> = ids.iter().filter_map(|id| index.by_id.get(id)).cloned().collect();
         drop(index);
-        found.iter().filter_map(|it| it.facts()).collect()
+        Box::new(found.into_iter().filter_map(|it| it.facts()))
     }
 
     fn address_of(&self, id: u64) -> Option<String> {

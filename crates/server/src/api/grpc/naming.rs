@@ -259,7 +259,7 @@ pub(super) async fn publish(
             connection.history.lock().deregister(key);
         } else if is_first {
             connection.history.lock().deregistered.retain(|it| *it != **key);
-            services.published.insert(ServiceKey::clone(key));
+            services.published.insert(node.naming().shared_key(key));
         }
         Ok(())
     });

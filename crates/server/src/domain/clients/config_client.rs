@@ -1,6 +1,8 @@
 //! One run of a process, as a client of one config. All times are Unix milliseconds on this node's
 //! clock.
 
+use std::time::Duration;
+
 use quorate_core::content::Md5;
 use serde::{Deserialize, Serialize};
 
@@ -79,4 +81,6 @@ pub(crate) struct ConfigClients {
     pub(crate) is_cut: bool,
     /// The latest start of a node. Clients that ended earlier can be missing.
     pub(crate) observed_since_ms: u64,
+    /// The time for which a background task waits before it repeats the search.
+    pub(crate) pause: Duration,
 }

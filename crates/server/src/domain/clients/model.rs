@@ -6,7 +6,8 @@
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 //!
 //! A report can include the [`past_reads`] of the usage records. The queries of users wait for a
-//! slot in [`survey`].
+//! slot in [`survey`], and background tasks wait for the [`ProcessSurvey::pause`] of their last one.
+//! [`unregistered_ends`] searches only among the clients that have left since its last search.
 
 pub(crate) mod activity;
 pub(crate) mod address_index;
@@ -19,6 +20,7 @@ pub(crate) mod report;
 mod report_builder;
 pub(crate) mod sources;
 pub(crate) mod survey;
+pub(crate) mod unregistered_ends;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -37,7 +39,7 @@ use self::report::{ChannelKind, ClientChannel, ItemUse, NodeClients, ReportedIte
 use self::report_builder::healthy_instances;
 use super::application::RegisteredInstance;
 use super::client_identity::ClientIdentity;
-use super::config_client::{ConfigClients, EndKind};
+use super::config_client::ConfigClients;
 use super::item::{ItemName, ItemRelation, ItemStatus};
 use crate::domain::operation::peer_query::{
     ClientScope, ClientsParams, PeerMethod, PeerQuery, PeerResponses,
@@ -54,11 +56,14 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of names among a config's clients. More suggest a name for each process, so they
 /// are all ignored.
 const MAX_NAMES: usize = 100;
+/// About 200 times the CPU time that reporting and joining one process takes.
+const PAUSE_PER_PROCESS: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns the addresses that listen to any of the configs. It checks no permission.
 pub(crate) async fn listeners_of(node: &Node, keys: &[GroupKey]) -> BTreeSet<String> {
     let configs: Vec<_> = keys.iter().map(ItemName::new).collect();
-    let processes = find(node, users_of(keys)).await.processes;
+    let processes = find(node, users_of(keys), None).await.processes;
     let select = move || {
         let now_ms = clock::unix_ms();
         let listens = |it: &ClientProcess| configs.iter().any(|name| it.listens_to(name, now_ms));
@@ -74,8 +79,9 @@ fn users_of(keys: &[GroupKey]) -> ClientScope {
 /// Returns the running and the recently ended clients of each config. It checks no permission.
 pub(crate) async fn clients_of(node: &Node, keys: &[GroupKey]) -> Vec<ConfigClients> {
     let configs: Vec<_> = keys.iter().map(ItemName::new).collect();
-    let ProcessSurvey { processes, silent_nodes, is_cut, observed_since_ms, .. } =
-        find(node, users_of(keys)).await;
+    let survey = find(node, users_of(keys), None).await;
+    let pause = survey.pause();
+    let ProcessSurvey { processes, silent_nodes, is_cut, observed_since_ms, .. } = survey;
     let describe = move |config: &ItemName| {
         let clients = |uses_names| -> Vec<_> {
             processes.iter().flat_map(|it| it.clients_of(config, uses_names)).collect()
@@ -88,24 +94,13 @@ pub(crate) async fn clients_of(node: &Node, keys: &[GroupKey]) -> Vec<ConfigClie
             observed_since_ms,
             silent_nodes,
             is_cut,
+            pause,
         }
     };
     let all = spawn_blocking(move || configs.iter().map(describe).collect()).await;
     all.unwrap_or_else(|_| {
         vec![ConfigClients { is_cut: true, ..ConfigClients::default() }; keys.len()]
     })
-}
-
-/// Returns the configs that a client recently read before it ended without having had an instance,
-/// and whether a node did not report all of its clients.
-pub(crate) async fn configs_of_unregistered_ends(node: &Node) -> (Vec<GroupKey>, bool) {
-    let ProcessSurvey { mut processes, silent_nodes, is_cut, .. } =
-        find(node, ClientScope::ClosedReaders).await;
-    processes.retain(|it| it.end().is_some_and(|end| end.kind == EndKind::NeverRegistered));
-    let uses = processes.iter().flat_map(|it| &it.channels).flat_map(ReportedChannel::allowed);
-    let configs: BTreeSet<_> =
-        uses.filter_map(|(item, _, read_ms)| read_ms.and(Some(item))).collect();
-    (configs.into_iter().filter_map(ItemName::config_key).collect(), silent_nodes > 0 || is_cut)
 }
 
 /// The processes that the nodes have reported.
@@ -118,10 +113,22 @@ pub(crate) struct ProcessSurvey {
     observed_since_ms: u64,
 }
 
+impl ProcessSurvey {
+    /// Returns the time for which a background task waits before it searches again. A search covers
+    /// every process at an address, so without the pause, each change at a shared address would cost
+    /// as much as all clients there. Unlike the search's duration, its size does not depend on a peer
+    /// that is slow to respond.
+    pub(crate) fn pause(&self) -> Duration {
+        let count = u32::try_from(self.processes.len()).unwrap_or(u32::MAX);
+        PAUSE_PER_PROCESS.saturating_mul(count).min(MAX_PAUSE)
+    }
+}
+
 /// Finds the addresses in a scope, and then their processes, which can span several nodes.
-async fn find(node: &Node, scope: ClientScope) -> ProcessSurvey {
+async fn find(node: &Node, scope: ClientScope, closed_within_ms: Option<u64>) -> ProcessSurvey {
     let start = Instant::now();
-    let (reports, silent_nodes) = reports(node, scope, None, Some(start + TIMEOUT / 2)).await;
+    let params = ClientsParams { scope: Some(scope), closed_within_ms, ..ClientsParams::default() };
+    let (reports, silent_nodes) = query_reports(node, params, Some(start + TIMEOUT / 2)).await;
     let mut addresses = BTreeSet::new();
     for report in reports {
         // Release 0.4 ignores the scope, and reports all of its channels.

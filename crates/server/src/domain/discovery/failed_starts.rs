@@ -13,7 +13,8 @@ use super::state::Naming;
 use super::suspect_change::SuspectChange;
 use crate::domain::clients::application::Application;
 use crate::domain::clients::config_client::{ConfigClient, EndKind};
-use crate::domain::clients::model::{clients_of, configs_of_unregistered_ends};
+use crate::domain::clients::model::clients_of;
+use crate::domain::clients::model::unregistered_ends::ConfigsOfEnds;
 use crate::domain::clients::runs::{ContentStarts, rounds};
 use crate::domain::operation::turns::in_turns;
 use crate::platform::{blocking, clock};
@@ -133,6 +134,8 @@ pub(crate) struct FailedStarts {
     pub(crate) programs: Vec<FailingProgram>,
     /// Whether a node did not report all of its clients in time.
     pub(crate) is_partial: bool,
+    /// The time for which a background task waits before it repeats the search.
+    pub(super) pause: Duration,
 }
 
 /// Returns the programs that fail to start on a selected config, each with the newest such change.
@@ -142,8 +145,8 @@ pub(crate) async fn find(
     is_selected: impl Fn(&GroupKey) -> bool,
 ) -> Option<FailedStarts> {
     let deadline = Instant::now() + TIMEOUT;
-    let (mut keys, is_partial) =
-        timeout_at(deadline, configs_of_unregistered_ends(&naming.node)).await.ok()?;
+    let ConfigsOfEnds { mut keys, is_partial, pause } =
+        timeout_at(deadline, naming.unregistered_ends.configs(&naming.node)).await.ok()?;
     let state = naming.node.store().snapshot();
     keys.retain(|key| {
         let is_edited =
@@ -151,12 +154,13 @@ pub(crate) async fn find(
         is_edited && is_selected(key)
     });
     if keys.is_empty() {
-        return Some(FailedStarts { programs: Vec::new(), is_partial });
+        return Some(FailedStarts { programs: Vec::new(), is_partial, pause });
     }
     keys.sort_by_cached_key(|key| Reverse(state.config(key).map(|it| it.modify_revision())));
     let keys: Vec<_> = in_turns(keys, |it| it.namespace().to_owned()).take(MAX_CONFIGS).collect();
     let all = timeout_at(deadline, clients_of(&naming.node, &keys)).await.ok()?;
     let is_partial = is_partial || all.iter().any(|it| it.silent_nodes > 0 || it.is_cut);
+    let pause = all.iter().map(|it| it.pause).fold(pause, Duration::max);
     let judge = move || {
         let mut found = Vec::new();
         let mut explained = BTreeSet::new();
@@ -198,7 +202,7 @@ pub(crate) async fn find(
         }
         found
     };
-    Some(FailedStarts { programs: blocking::run(judge).await, is_partial })
+    Some(FailedStarts { programs: blocking::run(judge).await, is_partial, pause })
 }
 
 #[cfg(test)]

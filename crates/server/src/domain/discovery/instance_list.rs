@@ -7,7 +7,7 @@ use quorate_core::naming::ServiceKey;
 use quorate_core::naming::filter::InstanceFilter;
 use tokio::time::Instant;
 
-use super::service_info::{CachedBody, ListFormat, with_timestamp, write};
+use super::service_info::{CachedBody, ListFormat, MAX_BODY_AGE, with_timestamp, write};
 use super::state::Naming;
 use crate::auth::{Allowed, Read};
 use crate::domain::service_records::snapshot;
@@ -15,9 +15,6 @@ use crate::domain::service_records::snapshot;
 /// Maximum age of a cached list's `lastRefTime`. It is renewed even without a change, because some
 /// clients treat a response with an unchanged `lastRefTime` as stale and keep requesting it.
 const MAX_TIMESTAMP_AGE: Duration = Duration::from_millis(500);
-/// Maximum age of a cached list. When a node becomes unreachable, another client's registration of
-/// the same address takes precedence, and the registry does not count that as a change.
-const MAX_BODY_AGE: Duration = Duration::from_secs(5);
 
 impl Naming {
     /// Returns a service's serialized instance list.

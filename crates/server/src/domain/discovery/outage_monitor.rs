@@ -68,6 +68,8 @@ struct OutageMonitor {
     rechecked_at: Instant,
     /// Empty unless this node is the leader.
     failing: Vec<FailingProgram>,
+    /// The earliest time of the next search for `failing`.
+    next_search: Instant,
     /// The part of its burst that each namespace has used.
     announced: BTreeMap<String, usize>,
 }
@@ -85,6 +87,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         awaiting_cause: BTreeSet::new(),
         rechecked_at,
         failing,
+        next_search: rechecked_at,
         announced,
     };
     let mut was_leader = None;
@@ -153,8 +156,8 @@ impl OutageMonitor {
         scan.await;
     }
 
-    /// Updates the failed starts once per recheck. Returns the services whose outages they explain,
-    /// but were announced without them.
+    /// Updates the failed starts at most once per recheck. Returns the services whose outages they
+    /// explain, but were announced without them.
     async fn find_failed_starts(&mut self) -> Vec<ServiceKey> {
         if self.rechecked_at.elapsed() < RECHECK_INTERVAL {
             return Vec::new();
@@ -163,7 +166,10 @@ impl OutageMonitor {
         let tracked = outages::tracked_services(&self.naming);
         if !node.is_leader() || tracked.is_empty() && self.undecided.is_empty() {
             self.failing.clear();
-        } else if let Some(failing) = failed_starts::find(&self.naming, |_| true).await {
+        } else if Instant::now() >= self.next_search
+            && let Some(failing) = failed_starts::find(&self.naming, |_| true).await
+        {
+            self.next_search = Instant::now() + failing.pause;
             self.failing = failing.programs;
         }
         let unexplained = tracked.into_iter().filter(|service| {

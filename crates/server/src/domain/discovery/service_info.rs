@@ -1,6 +1,7 @@
 //! Serialized instance lists. A list is built once per change and shared by identical requests.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,6 +17,9 @@ const MAX_CACHE_BYTES: usize = 64 << 20;
 /// Maximum number of cached instance lists per service, one for each format and filter. Clients use
 /// few such combinations.
 const MAX_BODIES_PER_SERVICE: usize = 16;
+/// Maximum age of a cached list. When a node becomes unreachable, another client's registration of
+/// the same address takes precedence, and the registry does not count that as a change.
+pub(super) const MAX_BODY_AGE: Duration = Duration::from_secs(5);
 
 /// The format of an instance list, which depends on the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,7 +168,9 @@ pub(super) fn write(
         valid: true,
     };
     // Serializing strings and numbers cannot fail.
-    serde_json::to_vec(&info).map(Bytes::from).unwrap_or_default()
+    let body = serde_json::to_vec(&info).unwrap_or_default();
+    // The cache would also keep the vector's spare capacity.
+    body.into_boxed_slice().into()
 }
 
 /// Returns a copy of a serialized list with another `lastRefTime`, or `None` if it has no such
@@ -219,6 +225,15 @@ impl InstanceListCache {
         predicate: impl Fn(&CachedBody) -> bool,
     ) -> Option<CachedBody> {
         self.0.lock().bodies.get(key)?.iter().find(|cached| predicate(cached)).cloned()
+    }
+
+    /// Returns the services whose lists have all reached [`MAX_BODY_AGE`].
+    pub(super) fn expired(&self) -> Vec<ServiceKey> {
+        let now = Instant::now();
+        let is_expired = |cached: &CachedBody| now >= cached.built_at + MAX_BODY_AGE;
+        let cache = self.0.lock();
+        let expired = cache.bodies.iter().filter(|(_, all)| all.iter().all(is_expired));
+        expired.map(|(key, _)| key.clone()).collect()
     }
 
     /// Removes all lists of a service.

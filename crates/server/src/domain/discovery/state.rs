@@ -23,6 +23,7 @@ use super::service_info::InstanceListCache;
 use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
+use crate::domain::clients::model::unregistered_ends::UnregisteredEnds;
 use crate::domain::events::invalidation::InvalidationLog;
 use crate::domain::operation::naming_error::NamingError;
 use crate::domain::service_records;
@@ -63,6 +64,7 @@ pub(crate) struct Naming {
     pub(super) health_checks: Mutex<Schedule>,
     /// The outages that this node has noticed and the leader has not announced.
     pub(super) pending_outages: Mutex<BTreeMap<ServiceKey, Outage>>,
+    pub(super) unregistered_ends: UnregisteredEnds,
     is_stopping: AtomicBool,
 }
 
@@ -94,6 +96,7 @@ impl Naming {
             switches: Mutex::default(),
             health_checks: Mutex::default(),
             pending_outages: Mutex::default(),
+            unregistered_ends: UnregisteredEnds::default(),
             is_stopping: AtomicBool::new(false),
         }
     }
@@ -143,8 +146,8 @@ impl Naming {
     }
 }
 
-/// Once a second, enables or disables instance expiry according to the naming switches, and samples
-/// the naming metrics.
+/// Once a second, enables or disables instance expiry according to the naming switches, frees expired
+/// instance lists and samples the naming metrics.
 pub(crate) async fn run_maintenance(naming: Arc<Naming>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
@@ -152,6 +155,11 @@ pub(crate) async fn run_maintenance(naming: Arc<Naming>) {
         naming.cpu.sample();
         let node = &naming.node;
         node.naming().set_expiry_enabled(naming.switches().health_check_enabled);
+        // The size of a subscribed service's last list determines its next merge window.
+        let expired = naming.bodies.expired();
+        for service in expired.iter().filter(|it| !naming.subscriptions.has(it)) {
+            naming.bodies.remove(service);
+        }
         let subscribers = naming.subscriptions.count();
         naming.metrics.sample_naming(&node.naming().counts(), subscribers, node.retained_orphans());
     }

@@ -124,8 +124,9 @@ impl Subscriptions {
     pub(crate) fn connections(&self) -> SubscribedConnections {
         let mut subscribed = SubscribedConnections::new();
         for service in self.services() {
-            let clients = self.subscribers_of(&service).into_iter().map(|it| it.client);
-            subscribed.insert(service, clients.collect());
+            let index = self.index.lock();
+            let clients = index.services.get(&service).into_iter().flat_map(BTreeMap::keys);
+            subscribed.insert(service, clients.cloned().collect());
         }
         subscribed
     }

@@ -12,7 +12,7 @@ pub mod query;
 mod receipts;
 mod unconfirmed;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::event::{ServiceEvent, ServiceEventKind};
 use self::file::TimelineFile;
 use self::history::{EventHistory, NodeEvents};
+use self::receipts::ReceiptQueue;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
 use super::verdict::{LOSS_WINDOW_MS, Turnover};
@@ -62,6 +63,8 @@ pub(crate) struct ServiceTimeline {
     operators: Mutex<VecDeque<(ServiceKey, u64, String)>>,
     loaded: Once,
     flush_requested: Notify,
+    /// The services whose receipts a query awaits. Each round of recording empties it.
+    awaited: Mutex<HashSet<ServiceKey>>,
     /// The time up to which changes are in the history.
     recorded_until: watch::Sender<Option<Instant>>,
 }
@@ -75,12 +78,15 @@ impl ServiceTimeline {
             operators: Mutex::default(),
             loaded: Once::new(),
             flush_requested: Notify::new(),
+            awaited: Mutex::default(),
             recorded_until: watch::Sender::new(None),
         }
     }
 
-    /// Waits until the earlier changes are recorded and saved, or until the timeout.
-    pub(crate) async fn flush(&self) {
+    /// Waits until the earlier changes are recorded and saved, or until the timeout. The receipts
+    /// of `services` are recorded too, and during a shutdown those of all services.
+    pub(crate) async fn flush(&self, services: &[ServiceKey]) {
+        self.awaited.lock().extend(services.iter().cloned());
         let now = Some(Instant::now());
         let mut recorded = self.recorded_until.subscribe();
         self.flush_requested.notify_one();
@@ -130,7 +136,7 @@ impl ServiceTimeline {
         registry.remove_service(service);
         // A check that is in progress may add the outage again.
         registry.suspect(service, Suspicion::Changed);
-        self.flush().await;
+        self.flush(&[]).await;
     }
 
     /// Loads the saved events, and then records changes until it is dropped.
@@ -143,16 +149,19 @@ impl ServiceTimeline {
         // After a restart of this task, the history already has the saved events.
         self.loaded.call_once_force(|_| self.history.lock().prepend(saved));
         let mut log = RemovalLog { since: Instant::now(), removals: 0 };
+        let mut receipts = ReceiptQueue::default();
         let mut previous = Instant::now();
         let mut resumed = None::<Instant>;
         loop {
             let started = Instant::now();
+            // Taken before the journal, which then has every change that those queries wait for.
+            let awaited = std::mem::take(&mut *self.awaited.lock());
             let journal = registry.take_journal();
             if std::mem::replace(&mut previous, started).elapsed() > PROCESS_PAUSE {
                 resumed = Some(Instant::now());
             }
             let was_paused = resumed.is_some_and(|it| it.elapsed() < PROCESS_PAUSE);
-            let count = self.record(journal, was_paused, &mut log).await;
+            let count = self.record(journal, was_paused, &awaited, &mut receipts, &mut log).await;
             log.report_suppressed();
             file.save(&self.history).await;
             self.recorded_until.send_replace(Some(started));
@@ -168,6 +177,8 @@ impl ServiceTimeline {
         &self,
         journal: InstanceJournal,
         was_paused: bool,
+        awaited: &HashSet<ServiceKey>,
+        queue: &mut ReceiptQueue,
         log: &mut RemovalLog,
     ) -> u32 {
         let now_ms = clock::unix_ms();
@@ -194,9 +205,10 @@ impl ServiceTimeline {
             }
         }
         self.naming.metrics.events.timeline_dropped.inc_by(dropped);
-        let received = receipts::find(&self.naming.node, incidents).await;
+        let is_awaited = |it: &ServiceKey| self.naming.is_stopping() || awaited.contains(it);
+        let received = queue.find(&self.naming.node, incidents, is_awaited).await;
         let is_out_of_touch = was_paused || received.is_isolated;
-        let mut events: Vec<_> = received.events.into_iter().chain(events).collect();
+        events.splice(..0, received.events);
         for (service, event) in &mut events {
             event.is_unconfirmed = is_out_of_touch && unconfirmed::may_be_move(event);
             log.record(service, event);

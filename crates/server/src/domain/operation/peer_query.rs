@@ -136,6 +136,10 @@ pub(crate) struct ClientsParams {
     /// Whether to add the config reads of the usage records. Release 0.6 ignores it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_past_reads: bool,
+    /// Limits [`ClientScope::ClosedReaders`] to the connections that closed within this time.
+    /// Release 0.7 ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) closed_within_ms: Option<u64>,
 }
 
 /// The parameters of [`PeerQuery::ClientMetrics`].

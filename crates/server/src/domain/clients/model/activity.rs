@@ -355,9 +355,8 @@ impl HttpRegistrants {
     /// Returns the instances that this node owns, and those whose end it has seen.
     pub(super) fn channels(&self, node: &Node, now_ms: u64) -> impl Iterator<Item = ChannelFacts> {
         let local_set = node.naming().local_set();
-        let published = node.naming().published(None).into_iter();
-        let owned =
-            published.filter(|(client, set, ..)| *set == local_set && client.uses_heartbeats());
+        let is_owned = |client: &ClientId, set| set == local_set && client.uses_heartbeats();
+        let owned = node.naming().published_by(is_owned).into_iter();
         let owned = owned.map(|(client, _, service, instances)| OwnedInstance {
             client,
             service,

@@ -22,7 +22,7 @@ use crate::domain::clients::usage::ReadVersion;
 use crate::platform::clock;
 
 /// Time for which the facts of a closed channel are kept.
-const RETENTION_MS: u64 = 3_600_000;
+pub(super) const RETENTION_MS: u64 = 3_600_000;
 /// Maximum number of configs that a connection remembers without listening to them.
 const MAX_READS: usize = 128;
 /// Maximum number of services that a connection remembers after deregistering them.

@@ -7,12 +7,13 @@
 //! 3. The remaining channels, such as idle connections and requests, join the closest process.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use quorate_core::ip;
 
 use super::process::{ClientProcess, ReportedChannel};
 use super::report::ChannelKind;
+use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::frameworks::is_dubbo;
 use crate::domain::clients::item::{ClientItemKind, ItemName};
 use crate::domain::clients::sdk;
@@ -20,7 +21,7 @@ use crate::domain::clients::sdk;
 /// Time within which the exit of a process closes all of its connections.
 const TOGETHER_MS: u64 = 500;
 /// Time that a start, a shutdown or a reconnect can take.
-const TRANSITION_MS: u64 = 60_000;
+pub(super) const TRANSITION_MS: u64 = 60_000;
 /// Number of earlier and of later channels with which a channel is compared.
 const NEIGHBORS: usize = 64;
 /// Number of a channel's items that are compared.
@@ -49,10 +50,12 @@ fn join_host(channels: Vec<ReportedChannel>) -> Vec<ClientProcess> {
         channels.into_iter().partition(|it| it.is_persistent);
     channels.sort_by_key(|it| (it.opened_ms, it.id));
     let mut links = ChannelLinks::default();
-    let all = links.resume(channels.iter().enumerate().map(ChannelTraits::new).collect());
+    let mut names = NameNumbers::default();
+    let all = links.resume(names.describe(&channels));
+    let instances = names.describe(persistent.get(..NEIGHBORS).unwrap_or(&persistent));
     links.pair(&all);
     links.attach(&all);
-    let mut members = links.share(&all, &persistent);
+    let mut members = links.share(&all, &instances);
     for (index, mut channel) in channels.into_iter().enumerate() {
         channel.is_replaced = links.replaced.contains(&index);
         members.entry(links.root(index)).or_default().push(channel);
@@ -61,10 +64,61 @@ fn join_host(channels: Vec<ReportedChannel>) -> Vec<ClientProcess> {
     members.into_iter().map(process).collect()
 }
 
+/// Numbers the users and names at one address. Each channel is compared with all of its neighbors, and
+/// comparing their strings would take most of the time.
+#[derive(Default)]
+struct NameNumbers<'a>(HashMap<&'a str, usize>);
+
+impl<'a> NameNumbers<'a> {
+    fn number(&mut self, name: &'a str) -> usize {
+        let next = self.0.len();
+        *self.0.entry(name).or_insert(next)
+    }
+
+    fn describe(&mut self, channels: &'a [ReportedChannel]) -> Vec<ChannelTraits<'a>> {
+        channels.iter().enumerate().map(|(index, it)| ChannelTraits::new(index, it, self)).collect()
+    }
+}
+
+/// The user and the application name of a channel, by their [`NameNumbers`].
+struct NumberedIdentity {
+    user: usize,
+    application: usize,
+    /// Whether it can belong to a process with any user, or with any name.
+    omits_user: bool,
+    omits_name: bool,
+    /// The name of its service, if it sent no application name.
+    implied_name: Option<usize>,
+}
+
+impl NumberedIdentity {
+    fn new<'a>(
+        channel: &'a ReportedChannel,
+        service: Option<&'a str>,
+        names: &mut NameNumbers<'a>,
+    ) -> Self {
+        let ClientIdentity { user, application, .. } = &channel.identity;
+        // A connection has no user until its first request, and an operator's instance has none.
+        let may_lack_user = channel.uses.is_empty() || channel.kind == ChannelKind::Heartbeats;
+        Self {
+            user: names.number(user),
+            application: names.number(application),
+            omits_user: user.is_empty() && may_lack_user,
+            omits_name: application.is_empty() && channel.omits_name,
+            implied_name: service.filter(|_| application.is_empty()).map(|it| names.number(it)),
+        }
+    }
+
+    fn may_be_named(&self, name: usize) -> bool {
+        self.application == name || self.omits_name || self.implied_name == Some(name)
+    }
+}
+
 /// The attributes of a channel that decide which process it belongs to.
 struct ChannelTraits<'a> {
     index: usize,
     channel: &'a ReportedChannel,
+    identity: NumberedIdentity,
     /// The close of the last connection that continues it, or [`OPEN`].
     closed_ms: u64,
     namespaces: BTreeSet<&'a str>,
@@ -76,13 +130,14 @@ struct ChannelTraits<'a> {
 }
 
 impl<'a> ChannelTraits<'a> {
-    fn new((index, channel): (usize, &'a ReportedChannel)) -> Self {
+    fn new(index: usize, channel: &'a ReportedChannel, names: &mut NameNumbers<'a>) -> Self {
         let items = || channel.uses.iter().take(MAX_ITEMS).map(|it| &it.0.name);
         let service = channel.services().filter(|it| !is_dubbo(it)).map(|it| &*it.name).min();
         let has_own_items = !channel.uses.is_empty() && !items().any(is_dubbo);
         Self {
             index,
             channel,
+            identity: NumberedIdentity::new(channel, service, names),
             closed_ms: channel.closed_ms.unwrap_or(OPEN),
             namespaces: items().map(|it| &*it.namespace).collect(),
             configs: items()
@@ -124,19 +179,10 @@ impl<'a> ChannelTraits<'a> {
 
     /// Returns whether the users and the application names can be those of one process.
     fn shares_identity(&self, other: &Self) -> bool {
-        let one = &self.channel.identity;
-        let two = &other.channel.identity;
-        // A connection has no user until its first request, and an operator's instance has none.
-        let omits_user =
-            |it: &Self| it.channel.identity.user.is_empty() && (it.is_idle() || it.is_instance());
-        let omits_name = |it: &Self, name: &str| {
-            it.channel.identity.application.is_empty()
-                && (it.channel.omits_name || it.service == Some(name))
-        };
-        (one.user == two.user || omits_user(self) || omits_user(other))
-            && (one.application == two.application
-                || omits_name(self, &two.application)
-                || omits_name(other, &one.application))
+        let one = &self.identity;
+        let two = &other.identity;
+        (one.user == two.user || one.omits_user || two.omits_user)
+            && (one.may_be_named(two.application) || two.may_be_named(one.application))
     }
 
     /// Returns whether no fact shows that the channels belong to different processes.
@@ -161,11 +207,10 @@ impl<'a> ChannelTraits<'a> {
                 || !one.user.is_empty() && one.user == two.user && either(|it| !it.is_primary)
                 || self.shares_name(other)
         };
-        let overlaps =
-            self.channel.opened_ms <= other.closed_ms && other.channel.opened_ms <= self.closed_ms;
-        overlaps
+        self.shares_identity(other)
+            && self.channel.opened_ms <= other.closed_ms
+            && other.channel.opened_ms <= self.closed_ms
             && !either(|it| it.channel.kind == ChannelKind::Login)
-            && self.shares_identity(other)
             && has_sdk()
             && has_namespace()
     }
@@ -374,10 +419,8 @@ impl ChannelLinks {
     fn share(
         &self,
         all: &[ChannelTraits<'_>],
-        persistent: &[ReportedChannel],
+        instances: &[ChannelTraits<'_>],
     ) -> BTreeMap<usize, Vec<ReportedChannel>> {
-        let instances: Vec<_> =
-            persistent.iter().enumerate().take(NEIGHBORS).map(ChannelTraits::new).collect();
         let users: BTreeSet<_> =
             all.iter().filter(|it| !it.is_idle()).map(|it| &it.channel.identity.user).collect();
         let registrants: BTreeSet<_> =

@@ -1,6 +1,7 @@
 //! Selects this node's channels for a report. Blocking.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
@@ -31,12 +32,6 @@ pub(crate) fn report(
         Some(ClientScope::UsersOf(keys)) => {
             keys.iter().filter_map(|it| GroupKey::from_record(it).ok()).collect()
         }
-        Some(ClientScope::ClosedReaders) => {
-            let mut closed = activity.closed(now_ms);
-            closed.retain(|it| !it.history.configs.is_empty() && it.registered.is_empty());
-            let addresses = closed.iter().map(|it| it.channel.identity.address.clone());
-            return builder.only_addresses(addresses);
-        }
         Some(ClientScope::Channels(ids)) => {
             return builder.only_addresses(ids.iter().flat_map(|id| addresses_of(sources, *id)));
         }
@@ -50,30 +45,52 @@ pub(crate) fn report(
         let address = &channel.identity.address;
         select([address, channel.source.as_ref().unwrap_or(address)], history)
     };
-    let mut all = sources.connections.select(&select);
-    let polls = activity.poll_channels(node, None).into_iter().filter(is_selected);
-    all.extend(polls.filter(|it| !is_list || it.channel.is_open()));
+    let mut others = activity.poll_channels(node, None);
+    others.retain(|it| is_selected(it) && (!is_list || it.channel.is_open()));
     if keys.is_empty() {
-        all.extend(sources.registrants.channels(node, now_ms).filter(is_selected));
+        others.extend(sources.registrants.channels(node, now_ms).filter(is_selected));
     }
-    // Read the closed connections last, so that one that is closing now is not missed.
-    let closed = activity.closed(now_ms);
-    all.extend(closed.iter().filter(|it| is_selected(it)).map(|it| ChannelFacts::clone(it)));
+    let closed = read_last(|| {
+        let selected = activity.closed(now_ms).into_iter().filter(|it| is_selected(it));
+        selected.map(Arc::unwrap_or_clone)
+    });
+    let all = sources.connections.select(&select).chain(others).chain(closed);
     if matches!(scope, Some(ClientScope::UsersOf(_))) {
-        let addresses = all.iter().flat_map(|it| it.channel.host_addresses());
-        return builder.only_addresses(addresses.map(str::to_owned));
+        let addresses =
+            |it: ChannelFacts| Vec::from_iter(it.channel.host_addresses().map(str::to_owned));
+        return builder.only_addresses(all.flat_map(addresses));
     }
     // Release 0.4 would take an ended channel's items for current ones.
-    all.retain(|it| scope.is_some() || it.channel.is_open());
+    let all = all.filter(|it| scope.is_some() || it.channel.is_open());
     builder.add_reads(&has_address, None);
-    if is_list {
-        builder.add_denials(&all, &has_address);
-        builder.add_contacts(&has_address);
-        let limited = activity.rate_limited(now_ms).into_iter();
-        let limited = limited.filter(|it| has_address(&it.identity.address));
-        all.extend(limited.map(|channel| ChannelFacts { channel, ..ChannelFacts::default() }));
+    if !is_list {
+        return builder.finish(all);
     }
+    let mut all = Vec::from_iter(all);
+    builder.add_denials(&all, &has_address);
+    builder.add_contacts(&has_address);
+    let limited = activity.rate_limited(now_ms).into_iter();
+    let limited = limited.filter(|it| has_address(&it.identity.address));
+    all.extend(limited.map(|channel| ChannelFacts { channel, ..ChannelFacts::default() }));
     builder.finish(all)
+}
+
+/// Reads the closed connections only after the iterators before this one have ended, so that a
+/// connection that is closing now is not missed.
+fn read_last<I: Iterator>(closed: impl FnOnce() -> I) -> impl Iterator<Item = I::Item> {
+    std::iter::once_with(closed).flatten()
+}
+
+/// Returns the addresses of [`ClientScope::ClosedReaders`].
+pub(crate) fn closed_readers(sources: ClientSources<'_>, within_ms: Option<u64>) -> NodeClients {
+    let now_ms = clock::unix_ms();
+    let since_ms = within_ms.map_or(0, |within_ms| now_ms.saturating_sub(within_ms));
+    let mut closed = sources.activity.closed(now_ms);
+    closed.retain(|it| {
+        it.channel.last_ms >= since_ms && !it.history.configs.is_empty() && it.registered.is_empty()
+    });
+    let addresses = closed.iter().map(|it| it.channel.identity.address.clone());
+    ReportBuilder::new(sources).only_addresses(addresses)
 }
 
 /// Like [`report`], with the config reads of the usage records, however old they are.
@@ -115,16 +132,14 @@ pub(crate) fn indexed_report(
     let ClientSources { node, activity, usage, .. } = sources;
     let now_ms = clock::unix_ms();
     let has_address = |address: &str| addresses.contains(&*ip::canonical(address));
-    let mut all = sources.connections.at(addresses);
     let polls = activity.poll_channels(node, Some(addresses));
     let mut keys: BTreeSet<_> =
         addresses.iter().flat_map(|it| usage.recent_http_reads(it)).collect();
     keys.extend(polls.iter().flat_map(|it| it.history.configs.keys()).cloned());
-    all.extend(polls);
-    all.extend(sources.registrants.channels_at(node, addresses, now_ms));
-    all.extend(activity.closed_at(addresses, now_ms).map(|it| ChannelFacts::clone(&it)));
-    all.retain(|it| it.channel.host_addresses().any(has_address));
+    let instances = sources.registrants.channels_at(node, addresses, now_ms);
+    let closed = read_last(|| activity.closed_at(addresses, now_ms).map(Arc::unwrap_or_clone));
+    let all = sources.connections.at(addresses).chain(polls).chain(instances).chain(closed);
     let mut builder = ReportBuilder::new(sources);
     builder.add_reads(&has_address, Some(&keys));
-    builder.finish(all)
+    builder.finish(all.filter(|it| it.channel.host_addresses().any(has_address)))
 }

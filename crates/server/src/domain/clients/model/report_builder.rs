@@ -104,14 +104,19 @@ impl<'a> ReportBuilder<'a> {
     }
 
     /// Adds the channels, and the requests that belong to none of them.
-    pub(super) fn finish(mut self, channels: Vec<ChannelFacts>) -> NodeClients {
+    pub(super) fn finish(
+        mut self,
+        channels: impl IntoIterator<Item = ChannelFacts>,
+    ) -> NodeClients {
         channels.into_iter().for_each(|facts| self.add_channel(facts));
         for (sender, (channel, uses)) in std::mem::take(&mut self.pending) {
             if matches!(sender, UseSender::Requests(..)) {
                 self.add(channel, uses);
             }
         }
-        self.report
+        let mut lists = Vec::from_iter(self.item_lists);
+        lists.sort_unstable_by_key(|(_, index)| *index);
+        NodeClients { item_lists: lists.into_iter().map(|(uses, _)| uses).collect(), ..self.report }
     }
 
     /// Returns a report that has only addresses.
@@ -283,10 +288,10 @@ impl<'a> ReportBuilder<'a> {
         uses.sort_unstable();
         uses.dedup();
         let (uses, since_ms): (Vec<_>, Vec<_>) = uses.into_iter().unzip();
+        let next_index = self.item_lists.len();
         channel.item_list = *self.item_lists.entry(uses).or_insert_with_key(|uses| {
             self.bytes += 3 * ENTRY_BYTES * uses.len();
-            self.report.item_lists.push(uses.clone());
-            self.report.item_lists.len() - 1
+            next_index
         });
         let instances = channel.instances.iter().map(|it| ENTRY_BYTES + it.service.as_str().len());
         self.bytes += 3 * ENTRY_BYTES

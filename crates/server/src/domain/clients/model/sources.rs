@@ -13,12 +13,16 @@ use crate::domain::clients::usage::Usage;
 /// Selects a channel by its reported and socket addresses, and its history.
 pub(crate) type ChannelSelector<'a> = &'a dyn Fn([&str; 2], &ChannelHistory) -> bool;
 
+/// Copies the facts of one connection at a time, because those of all take as much memory as the
+/// connections themselves. It omits a connection that has closed before its turn.
+pub(crate) type OpenConnections = Box<dyn Iterator<Item = ChannelFacts>>;
+
 /// The open gRPC connections.
 pub(crate) trait ConnectionSource {
     /// Visits all connections, and returns the selected ones.
-    fn select(&self, select: ChannelSelector<'_>) -> Vec<ChannelFacts>;
+    fn select(&self, select: ChannelSelector<'_>) -> OpenConnections;
     /// Returns the connections that report one of these addresses, without visiting the others.
-    fn at(&self, addresses: &BTreeSet<String>) -> Vec<ChannelFacts>;
+    fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections;
     /// Returns the reported address of the connection with a channel ID.
     fn address_of(&self, id: u64) -> Option<String>;
 }

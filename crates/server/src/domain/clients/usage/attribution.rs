@@ -30,10 +30,11 @@ const MAX_ADDRESSES: usize = 2000;
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Updates the readers at the addresses where one has no services, and first read after `since_ms`.
-pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
+/// Returns the time for which a background task waits before the next update.
+pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) -> Duration {
     static UPDATES: Semaphore = Semaphore::const_new(2);
     // The running updates do the same work.
-    let Ok(_permit) = UPDATES.try_acquire() else { return };
+    let Ok(_permit) = UPDATES.try_acquire() else { return Duration::ZERO };
     let records = Arc::clone(usage);
     let usage = Arc::clone(usage);
     let addresses = blocking::run(move || {
@@ -47,8 +48,9 @@ pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
         records.services.visit(since_ms, |_, it| add(it, true));
         all.into_iter().take(MAX_ADDRESSES).collect()
     });
-    let mut processes =
-        processes_at(node, addresses.await, Instant::now() + PEER_TIMEOUT).await.processes;
+    let survey = processes_at(node, addresses.await, Instant::now() + PEER_TIMEOUT).await;
+    let pause = survey.pause();
+    let mut processes = survey.processes;
     blocking::run(move || {
         // The newest process wins where several share a record.
         processes.sort_by_key(ClientProcess::started_ms);
@@ -88,6 +90,7 @@ pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) {
         usage.services.visit_mut(since_ms, |key, read| set(&|| ItemName::new(key), read));
     })
     .await;
+    pause
 }
 
 /// A reader of a config or a caller of a service, as one viewer may see it.

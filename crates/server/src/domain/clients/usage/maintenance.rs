@@ -1,6 +1,7 @@
 //! Keeps the usage records current, and saves them in the data directory.
 
 use std::collections::{HashMap, HashSet};
+use std::hash::Hash;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,13 +12,15 @@ use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
-use quorate_raft::node::identity::write_durably;
-use serde::{Deserialize, Serialize};
+use quorate_raft::node::identity::stream_durably;
+use serde::ser::SerializeMap as _;
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::Usage;
 use super::attribution;
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
+use super::table::UsageTable;
 use crate::platform::blocking;
 use crate::platform::clock;
 
@@ -36,7 +39,7 @@ const INTERVAL_FACTOR: u32 = 1000;
 const MAX_DOWNTIME_MS: u64 = 15 * 60_000;
 
 /// The content of the file. It has names and times, but no config content and no hashes of it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct SavedUsage {
     saved_ms: u64,
     /// Whether the node had stopped serving.
@@ -45,6 +48,17 @@ struct SavedUsage {
     removed_members: usize,
     configs: Vec<(String, UsageRecord)>,
     services: Vec<(ServiceKey, UsageRecord)>,
+}
+
+/// Serializes a table as a list of keys and records. It copies one shard at a time, because a copy
+/// of the whole table would double its memory.
+struct SavedTable<'a, K>(&'a UsageTable<K>, fn(&K) -> &str);
+
+impl<K: Clone + Eq + Hash> Serialize for SavedTable<'_, K> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(table, key_text) = self;
+        serializer.collect_seq(table.select(|key, it| Some((key_text(key).to_owned(), it.clone()))))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,16 +110,14 @@ impl UsageFile {
 
     /// Saves periodically. The first save is immediate, so that any later crash leaves a gap.
     pub(crate) async fn run(self: Arc<Self>) {
+        let mut pause = Duration::ZERO;
         loop {
             let file = Arc::clone(&self);
             let work = blocking::run(move || file.save(SaveState::Saved)).await;
-            tokio::time::sleep((work * INTERVAL_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
-            attribution::update(
-                &self.node,
-                &self.usage,
-                clock::unix_ms().saturating_sub(STARTUP_MS),
-            )
-            .await;
+            let interval = pause.max(work * INTERVAL_FACTOR);
+            tokio::time::sleep(interval.clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
+            let since_ms = clock::unix_ms().saturating_sub(STARTUP_MS);
+            pause = attribution::update(&self.node, &self.usage, since_ms).await;
         }
     }
 
@@ -122,9 +134,13 @@ impl UsageFile {
             return Duration::ZERO;
         }
         self.refresh();
-        let bytes = serde_json::to_vec(&self.content(next));
-        let work = started.elapsed();
-        match bytes.map_err(io::Error::from).and_then(|bytes| write_durably(&self.path, &bytes)) {
+        let mut work = started.elapsed();
+        let saved = stream_durably(&self.path, &mut |file| {
+            let written = self.write(&mut serde_json::Serializer::new(file), next);
+            work = started.elapsed();
+            Ok(written?)
+        });
+        match saved {
             Ok(()) => *state = next,
             Err(error) => {
                 // A partial file must not take the last free space from the Raft log.
@@ -140,15 +156,19 @@ impl UsageFile {
         work
     }
 
-    fn content(&self, next: SaveState) -> SavedUsage {
+    /// Writes the fields of [`SavedUsage`].
+    fn write<S: Serializer>(&self, serializer: S, next: SaveState) -> Result<S::Ok, S::Error> {
         let usage = &self.usage;
-        let saved_ms = clock::unix_ms();
-        let configs = usage.configs.select(|key, it| Some((key.as_str().to_owned(), it.clone())));
-        let services = usage.services.select(|key, it| Some((key.clone(), it.clone())));
-        let observation = usage.observation(&self.node);
-        let removed_members = usage.removed_members.load(Ordering::Relaxed);
-        let is_final = next == SaveState::Closed;
-        SavedUsage { saved_ms, is_final, observation, removed_members, configs, services }
+        let mut fields = serializer.serialize_map(None)?;
+        fields.serialize_entry("saved_ms", &clock::unix_ms())?;
+        fields.serialize_entry("is_final", &(next == SaveState::Closed))?;
+        fields.serialize_entry("configs", &SavedTable(&usage.configs, GroupKey::as_str))?;
+        fields.serialize_entry("services", &SavedTable(&usage.services, ServiceKey::as_str))?;
+        // The observation comes last, so that it accounts for the records evicted during the save.
+        fields.serialize_entry("observation", &usage.observation(&self.node))?;
+        fields
+            .serialize_entry("removed_members", &usage.removed_members.load(Ordering::Relaxed))?;
+        fields.end()
     }
 
     /// Records what is lost when a client leaves: its listeners and subscriptions.

@@ -126,7 +126,7 @@ pub(crate) fn local_last_uses(
         let used_ms = if held.contains(key) { u64::MAX } else { record.used_ms() };
         is_selected.then(|| (key.as_str().to_owned(), used_ms))
     });
-    NodeLastUses { configs, observation: usage.observation(node) }
+    NodeLastUses { configs: configs.collect(), observation: usage.observation(node) }
 }
 
 /// Selects the configs without a recorded read or listener in a period that ends now.

@@ -249,14 +249,15 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         record.cloned().unwrap_or_default()
     }
 
-    /// Returns the results of `select` for the records of existing items.
-    pub(super) fn select<T>(&self, select: impl Fn(&K, &UsageRecord) -> Option<T>) -> Vec<T> {
-        let mut selected = Vec::new();
-        for pair in &self.shards {
+    /// Returns the results of `select` for the records of existing items, one shard at a time.
+    pub(super) fn select<T>(
+        &self,
+        select: impl Fn(&K, &UsageRecord) -> Option<T>,
+    ) -> impl Iterator<Item = T> {
+        self.shards.iter().flat_map(move |pair| {
             let records = &pair.lock().existing.records;
-            selected.extend(records.iter().filter_map(|(key, record)| select(key, record)));
-        }
-        selected
+            Vec::from_iter(records.iter().filter_map(|(key, record)| select(key, record)))
+        })
     }
 
     /// Adds a saved record of an existing item.

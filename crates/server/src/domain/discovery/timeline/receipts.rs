@@ -2,7 +2,7 @@
 //! configs over a separate connection, often to another node, so all nodes are queried.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use quorate_core::ip;
@@ -30,6 +30,8 @@ const CLOSE_DELAY: Duration = Duration::from_millis(100);
 /// Maximum number of receipts that one lookup handles.
 const MAX_RECEIPTS: usize = 2000;
 const MAX_RECEIPTS_PER_INCIDENT: usize = 5;
+/// The number of waiting incidents that ends a pause, so that one lookup can handle their receipts.
+const MAX_WAITING: usize = MAX_RECEIPTS / MAX_RECEIPTS_PER_INCIDENT;
 
 /// The failure of an instance.
 pub(super) struct Incident {
@@ -56,17 +58,27 @@ pub(super) fn incident(service: &ServiceKey, entry: &JournalEntry) -> Option<Inc
 }
 
 /// Returns whether a read delivered a change. A client that has just started has no earlier read,
-/// so a gray release or a recent edit counts too.
-fn is_change(state: &State, key: &GroupKey, held: HeldVersion, read_ms: u64) -> bool {
+/// so a gray release or a recent edit counts too. Edits after `incident_ms` do not.
+fn is_change(
+    state: &State,
+    key: &GroupKey,
+    held: HeldVersion,
+    read_ms: u64,
+    incident_ms: u64,
+) -> bool {
     held.is_update
         || state.config(key).is_some_and(|entry| {
-            let is_recent = read_ms.saturating_sub(entry.modified().0) <= WINDOW_MS;
-            held.revision > entry.create_revision().0
-                && (is_recent || held.revision != entry.modify_revision().0)
+            let current = (entry.modify_revision(), entry.modified());
+            let edits = state.config_history(key).filter(|it| it.gray_name().is_none());
+            let mut versions = [current].into_iter().chain(edits.map(|it| (it.revision, it.time)));
+            let (revision, modified) =
+                versions.find(|(_, time)| time.0 <= incident_ms).unwrap_or(current);
+            let is_recent = read_ms.saturating_sub(modified.0) <= WINDOW_MS;
+            held.revision > entry.create_revision().0 && (is_recent || held.revision != revision.0)
         })
 }
 
-/// The result of [`find`].
+/// The result of [`ReceiptQueue::find`].
 #[derive(Default)]
 pub(super) struct ReceiptLookup {
     /// An event for each change that preceded an incident.
@@ -75,11 +87,49 @@ pub(super) struct ReceiptLookup {
     pub(super) is_isolated: bool,
 }
 
-/// Queries all nodes for the changes that preceded the incidents.
-pub(super) async fn find(node: &Node, incidents: Vec<Incident>) -> ReceiptLookup {
-    if incidents.is_empty() {
-        return ReceiptLookup::default();
+/// The incidents that wait for the end of the pause after a large lookup.
+#[derive(Default)]
+pub(super) struct ReceiptQueue {
+    waiting: Vec<Incident>,
+    paused_until: Option<Instant>,
+}
+
+impl ReceiptQueue {
+    /// Adds incidents, and looks up all that wait. During a pause, it does so only if `is_awaited`
+    /// selects the service of one.
+    pub(super) async fn find(
+        &mut self,
+        node: &Node,
+        incidents: Vec<Incident>,
+        is_awaited: impl Fn(&ServiceKey) -> bool,
+    ) -> ReceiptLookup {
+        let has_new = !incidents.is_empty();
+        self.waiting.extend(incidents);
+        if self.is_due(Instant::now(), is_awaited) {
+            let (lookup, pause) = look_up(node, std::mem::take(&mut self.waiting)).await;
+            self.paused_until = Some(Instant::now() + pause);
+            return lookup;
+        }
+        ReceiptLookup { events: Vec::new(), is_isolated: has_new && is_isolated(node).await }
     }
+
+    fn is_due(&self, now: Instant, is_awaited: impl Fn(&ServiceKey) -> bool) -> bool {
+        let has_resumed = self.paused_until.is_none_or(|until| now >= until);
+        self.waiting.len() >= MAX_WAITING
+            || self.waiting.iter().any(|it| has_resumed || is_awaited(&it.service))
+    }
+}
+
+/// Returns whether no majority of the nodes responds to an empty query.
+async fn is_isolated(node: &Node) -> bool {
+    let scope = ClientScope::Channels(BTreeSet::new());
+    let (responses, silent_nodes) =
+        reports(node, scope, None, Some(Instant::now() + PEER_TIMEOUT)).await;
+    silent_nodes >= responses.len()
+}
+
+/// Queries all nodes for the changes that preceded the incidents. Also returns the pause.
+async fn look_up(node: &Node, incidents: Vec<Incident>) -> (ReceiptLookup, Duration) {
     sleep(CLOSE_DELAY).await;
     let scope = ClientScope::Channels(incidents.iter().filter_map(|it| it.channel).collect());
     let senders = reports(node, scope, None, None).await.0.into_iter().flat_map(|it| it.addresses);
@@ -88,9 +138,10 @@ pub(super) async fn find(node: &Node, incidents: Vec<Incident>) -> ReceiptLookup
     let method = ProcessSearch::Indexed { with_persistent };
     let survey = search(node, addresses, method, Instant::now() + PEER_TIMEOUT).await;
     let is_isolated = survey.silent_nodes >= survey.responding_nodes;
+    let pause = survey.pause();
     let state = node.store().snapshot();
     let events = spawn_blocking(move || match_receipts(&state, &incidents, &survey.processes));
-    ReceiptLookup { events: events.await.unwrap_or_default(), is_isolated }
+    (ReceiptLookup { events: events.await.unwrap_or_default(), is_isolated }, pause)
 }
 
 fn match_receipts(
@@ -112,7 +163,9 @@ fn match_receipts(
         let uses = process.channels.iter().flat_map(ReportedChannel::allowed);
         let receipts = uses.filter_map(|(item, used, read_ms)| {
             let read_ms = read_ms.filter(|ms| (*ms..=ms + WINDOW_MS).contains(time_ms))?;
-            let key = item.config_key().filter(|key| is_change(state, key, used.held, read_ms))?;
+            let key = item
+                .config_key()
+                .filter(|key| is_change(state, key, used.held, read_ms, *time_ms))?;
             Some(((Reverse(read_ms), key), used.held.revision))
         });
         for ((Reverse(read_ms), key), revision) in
@@ -133,4 +186,28 @@ fn match_receipts(
     }
     let events: Vec<_> = found.into_values().collect();
     in_turns(events, |(service, _)| service.namespace().to_owned()).take(MAX_RECEIPTS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_ends_early_only_for_awaited_service_or_full_queue() {
+        let service = |name| ServiceKey::new("public", "G", name).unwrap();
+        let incident =
+            || Incident { service: service("a"), time_ms: 0, ip: String::new(), channel: None };
+        let now = Instant::now();
+        let later = now + Duration::from_secs(1);
+        let mut queue = ReceiptQueue::default();
+        assert!(!queue.is_due(now, |_| true));
+        queue.waiting.push(incident());
+        assert!(queue.is_due(now, |_| false));
+        queue.paused_until = Some(later);
+        assert!(!queue.is_due(now, |it| *it == service("b")));
+        assert!(queue.is_due(now, |it| *it == service("a")));
+        assert!(queue.is_due(later, |_| false));
+        queue.waiting.resize_with(MAX_WAITING, incident);
+        assert!(queue.is_due(now, |_| false));
+    }
 }

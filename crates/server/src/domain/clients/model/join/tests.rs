@@ -8,7 +8,6 @@ use quorate_core::naming::ServiceKey;
 
 use super::*;
 use crate::domain::clients::application::{Application, RegisteredInstance};
-use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::config_client::{ConfigClient, EndKind};
 use crate::domain::clients::item::ItemRelation::{self, Listens, Reads, Registers};
 use crate::domain::clients::item::ItemStatus;

@@ -1,4 +1,7 @@
-"""An upgrade from the chart and the binary of release 0.5.0."""
+"""An upgrade from the chart and the binary of release 0.7.0. The chart is from:
+
+    git archive --format=tar.gz --prefix=quorate/ 92e7c058:deploy/kubernetes/chart
+"""
 
 from cluster import Cluster
 from images import import_image
@@ -6,7 +9,7 @@ from recovery import UPGRADE, assert_serves, publish
 from release import Release
 from scenarios import CHART, VALUES, assert_replaced, step
 
-RELEASED_CHART = "tests/kubernetes/chart-0.5.0.tgz"
+RELEASED_CHART = "tests/kubernetes/chart-0.7.0.tgz"
 NEW_VALUES = {
     "service": {"type": "NodePort", "nodePort": 30848},
     "podLabels": {"team": "platform"},
@@ -29,7 +32,7 @@ def upgrade(cluster: Cluster) -> None:
     """A release that is upgraded, rolled back and upgraded again under load, and keeps its members."""
     import_image(cluster.scratch / "released" / "image", ["docker.io/library/quorate:released"], "/quorate")
     release = Release("upgrade")
-    with step("upgrade: install chart 0.5.0"):
+    with step("upgrade: install chart 0.7.0"):
         release.helm("install", "quorate", RELEASED_CHART, *VALUES, "--set=image.tag=released")
         release.wait_until_healthy(3)
         publish(release, "before the upgrade")

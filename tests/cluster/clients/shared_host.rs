@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::fixture::SdkConnection;
 use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
-use crate::harness::{READY_TIMEOUT, wait_until};
+use crate::harness::{Cluster, Key, READY_TIMEOUT, wait_until};
 
 /// Returns the config and naming connections of an application.
 async fn start(auth: &AuthCluster, name: &str, config: &str, service: &str) -> [SdkConnection; 2] {
@@ -66,4 +66,59 @@ async fn application_without_listeners_keeps_its_service() {
     naming.register("prod/g/pay").await;
     let (_, text) = auth.request_as("nacos", "GET", "/quorate/v1/clients?client=pay").await;
     assert!(text.contains("registers") && text.contains(r#""user":"nacos""#), "{text}");
+}
+
+/// Runs a client of `fatal` at the shared address, and waits until its crash is in the timeline's file.
+async fn crash(cluster: &Cluster, service: &str) {
+    let node = &cluster.nodes()[0];
+    let mut client = SdkConnection::open(node, "127.0.3.9", service, "").await;
+    client.listen(&[&format!("public/{}/fatal", Key::new("").group)]).await;
+    assert!(client.register(&format!("public/g/{service}")).await.is_success());
+    drop(client);
+    let is_removal = |line: &str| line.contains(service) && line.contains("removed");
+    wait_until("the removal", READY_TIMEOUT, async || {
+        timeline_file(cluster).lines().any(is_removal).then_some(())
+    })
+    .await;
+}
+
+fn timeline_file(cluster: &Cluster) -> String {
+    std::fs::read_to_string(cluster.nodes()[0].data_dir().join("timeline.jsonl"))
+        .unwrap_or_default()
+}
+
+#[tokio::test]
+async fn receipts_at_crowded_address_wait_for_query_or_shutdown() {
+    let mut cluster = Cluster::start(1).await;
+    for content in ["v1", "v2"] {
+        cluster.client(0).publish(&Key::new("fatal"), content).await.acknowledged();
+    }
+    // A service that keeps an instance gives the outage monitor no reason to query its timeline.
+    let mut survivor = SdkConnection::open(&cluster.nodes()[0], "127.0.3.8", "", "").await;
+    for service in ["first", "second", "third"] {
+        assert!(
+            survivor.register_at(&format!("public/g/{service}"), "127.0.3.8").await.is_success()
+        );
+    }
+    let _survivor = tokio::spawn(survivor.stay_connected());
+    for _ in 0..2000 {
+        SdkConnection::open(&cluster.nodes()[0], "127.0.3.9", "job", "")
+            .await
+            .read("public/g/job")
+            .await;
+    }
+    let saved_receipts =
+        |cluster: &Cluster| timeline_file(cluster).matches("config_received").count();
+    crash(&cluster, "first").await;
+    assert_eq!(saved_receipts(&cluster), 1);
+
+    crash(&cluster, "second").await;
+    assert_eq!(saved_receipts(&cluster), 1, "each crash joins all clients at the address");
+    let path = "/quorate/v1/services/events?group=g&service=second";
+    let events = cluster.client(0).get_path(path).await.unwrap();
+    assert!(events.text().contains("config_received"), "{}", events.text());
+
+    crash(&cluster, "third").await;
+    cluster.node(0).stop().await;
+    assert_eq!(saved_receipts(&cluster), 3);
 }

@@ -190,7 +190,45 @@ fn match_receipts(
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use quorate_core::command::{Cause, Command, Presence, Proposal, ProposalId, Publish};
+    use quorate_core::content::{ContentType, Md5};
+    use quorate_core::store::Store;
+    use quorate_core::time::{Revision, Timestamp};
+
     use super::*;
+
+    #[test]
+    fn edit_after_incident_does_not_turn_old_content_into_change() {
+        let key = GroupKey::parse("public", "G", "a").unwrap();
+        let store = Store::default();
+        let edit_ms = 10 * WINDOW_MS;
+        for (revision, time_ms) in [(1, 1000), (2, 2000), (3, edit_ms)] {
+            let content = Bytes::from(revision.to_string());
+            let command = Command::Publish(Publish {
+                key: key.clone(),
+                md5: Md5::compute(&content),
+                content,
+                content_type: ContentType::Text,
+                metadata: Default::default(),
+                source: Default::default(),
+                expected: None,
+                presence: Presence::Any,
+                cause: Cause::Restore,
+            });
+            let proposal =
+                Proposal { id: ProposalId::default(), time: Timestamp::at(time_ms), command };
+            store.apply().proposal(Revision(revision), &proposal);
+        }
+        let state = store.snapshot();
+        let judge = |revision, read_ms, incident_ms| {
+            let held = HeldVersion { revision, ..HeldVersion::default() };
+            is_change(&state, &key, held, read_ms, incident_ms)
+        };
+        assert!(!judge(2, edit_ms - 2000, edit_ms - 1000));
+        assert!(judge(2, 3000, 4000));
+        assert!(judge(3, edit_ms + 1000, edit_ms + 2000));
+    }
 
     #[test]
     fn pause_ends_early_only_for_awaited_service_or_full_queue() {

@@ -195,6 +195,7 @@ mod tests {
     use quorate_core::content::{ContentType, Md5};
     use quorate_core::store::Store;
     use quorate_core::time::{Revision, Timestamp};
+    use quorate_raft::node::version::FEATURE_LEVEL;
 
     use super::*;
 
@@ -202,8 +203,14 @@ mod tests {
     fn edit_after_incident_does_not_turn_old_content_into_change() {
         let key = GroupKey::parse("public", "G", "a").unwrap();
         let store = Store::default();
+        let apply = |revision, time_ms, command| {
+            let proposal =
+                Proposal { id: ProposalId::default(), time: Timestamp::at(time_ms), command };
+            store.apply().proposal(Revision(revision), &proposal);
+        };
+        apply(1, 0, Command::RaiseLevel { level: FEATURE_LEVEL });
         let edit_ms = 10 * WINDOW_MS;
-        for (revision, time_ms) in [(1, 1000), (2, 2000), (3, edit_ms)] {
+        for (revision, time_ms) in [(2, 1000), (3, 2000), (4, edit_ms)] {
             let content = Bytes::from(revision.to_string());
             let command = Command::Publish(Publish {
                 key: key.clone(),
@@ -216,18 +223,16 @@ mod tests {
                 presence: Presence::Any,
                 cause: Cause::Restore,
             });
-            let proposal =
-                Proposal { id: ProposalId::default(), time: Timestamp::at(time_ms), command };
-            store.apply().proposal(Revision(revision), &proposal);
+            apply(revision, time_ms, command);
         }
         let state = store.snapshot();
         let judge = |revision, read_ms, incident_ms| {
             let held = HeldVersion { revision, ..HeldVersion::default() };
             is_change(&state, &key, held, read_ms, incident_ms)
         };
-        assert!(!judge(2, edit_ms - 2000, edit_ms - 1000));
-        assert!(judge(2, 3000, 4000));
-        assert!(judge(3, edit_ms + 1000, edit_ms + 2000));
+        assert!(!judge(3, edit_ms - 2000, edit_ms - 1000));
+        assert!(judge(3, 3000, 4000));
+        assert!(judge(4, edit_ms + 1000, edit_ms + 2000));
     }
 
     #[test]

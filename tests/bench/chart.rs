@@ -1,62 +1,36 @@
 //! Renders the results of the `compare` scenario as an SVG bar chart.
 
 use crate::cluster::Kind;
+use crate::summary::{Comparison, Metric};
 
 const WIDTH: usize = 760;
 const MARGIN: usize = 16;
-const BAR_START: usize = 340;
-const MAX_BAR_WIDTH: f64 = 320.0;
+const BAR_START: usize = 360;
+const MAX_BAR_WIDTH: f64 = 300.0;
 const ROW_HEIGHT: usize = 18;
 const GROUP_GAP: usize = 14;
-
-#[derive(Clone, Copy)]
-pub(crate) enum Unit {
-    PerSecond,
-    Milliseconds,
-    Mebibytes,
-}
-
-impl Unit {
-    pub(crate) fn format(self, value: f64) -> String {
-        match self {
-            Self::PerSecond => format!("{value:.0} /s"),
-            Self::Milliseconds => format!("{value:.0} ms"),
-            Self::Mebibytes => format!("{value:.0} MiB"),
-        }
-    }
-
-    const fn direction(self) -> &'static str {
-        match self {
-            Self::PerSecond => "higher is better",
-            Self::Milliseconds | Self::Mebibytes => "lower is better",
-        }
-    }
-}
-
-/// The result of one workload for each system that ran it.
-pub(crate) struct Comparison {
-    pub(crate) workload: String,
-    pub(crate) unit: Unit,
-    pub(crate) values: Vec<(Kind, f64)>,
-}
 
 /// Returns the chart. Each workload has its own linear scale, which starts at zero. The chart compares
 /// products, so it omits a second Quorate binary.
 pub(crate) fn render(comparisons: &[Comparison]) -> String {
     let mut elements = Vec::new();
     let mut top = MARGIN;
-    for Comparison { workload, unit, values } in comparisons {
-        let values: Vec<_> = values.iter().filter(|(kind, _)| *kind != Kind::Baseline).collect();
+    for Comparison { metric, outcomes } in comparisons.iter().filter(|it| it.metric.is_charted) {
+        let Metric { name: workload, unit, .. } = metric;
+        let products = outcomes.iter().filter(|(kind, _)| *kind != Kind::Baseline);
+        let values: Vec<_> = products.map(|(kind, outcome)| (*kind, outcome.median())).collect();
         let baseline = top + 12;
         elements.push(format!(
             r##"<text x="{MARGIN}" y="{baseline}" font-weight="bold">{workload}</text><text x="{MARGIN}" y="{}" fill="#59636e">{}</text>"##,
             baseline + ROW_HEIGHT,
-            unit.direction(),
+            if unit.is_higher_better() { "higher is better" } else { "lower is better" },
         ));
-        let largest = values.iter().map(|(_, value)| *value).fold(f64::MIN_POSITIVE, f64::max);
+        let largest =
+            values.iter().filter_map(|(_, value)| *value).fold(f64::MIN_POSITIVE, f64::max);
         for (row, (kind, value)) in values.iter().enumerate() {
-            let width = value / largest * MAX_BAR_WIDTH;
-            elements.push(bar(*kind, top + row * ROW_HEIGHT, width, &unit.format(*value)));
+            let width = value.unwrap_or(0.0) / largest * MAX_BAR_WIDTH;
+            let label = value.map_or_else(|| "did not complete".to_owned(), |it| unit.format(it));
+            elements.push(bar(*kind, top + row * ROW_HEIGHT, width, &label));
         }
         top += values.len().max(2) * ROW_HEIGHT + GROUP_GAP;
     }

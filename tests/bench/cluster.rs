@@ -266,9 +266,14 @@ impl Cluster {
         self.servers.iter().map(Server::pid).chain(self.external_pid)
     }
 
+    /// Returns the process ID of the first node, if it is known.
+    pub(crate) fn first_pid(&self) -> Option<u32> {
+        self.pids().next()
+    }
+
     /// Returns the CPU time of the first node, or zero if its process ID is unknown.
     pub(crate) fn first_node_cpu(&self) -> anyhow::Result<Duration> {
-        self.pids().next().map_or(Ok(Duration::ZERO), process::cpu_time)
+        self.first_pid().map_or(Ok(Duration::ZERO), process::cpu_time)
     }
 
     /// Returns the cumulative counters and current memory usage, summed over all nodes.

@@ -21,6 +21,7 @@ use crate::http::data_id;
 use crate::load::{Client, Fleet, KeyGenerator};
 use crate::options::EtcdConnections;
 use crate::process::Launch;
+use crate::stored::Writer;
 use crate::values::value;
 
 /// The subset of etcd's protobuf messages that the benchmark uses.
@@ -237,6 +238,12 @@ impl Fleet for PutFleet {
             });
         }
         Ok(clients)
+    }
+}
+
+impl Writer for PutClient {
+    fn generator(&self) -> &KeyGenerator {
+        &self.pick
     }
 }
 

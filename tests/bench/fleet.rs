@@ -7,6 +7,7 @@ use tokio::task::JoinSet;
 
 use crate::http::{Connection, Template};
 use crate::load::{Client, Fleet, KeyGenerator};
+use crate::stored::Writer;
 
 /// The operation that the clients perform.
 #[derive(Clone, Copy)]
@@ -61,6 +62,12 @@ impl Fleet for HttpFleet {
             });
         }
         Ok(clients)
+    }
+}
+
+impl Writer for HttpClient {
+    fn generator(&self) -> &KeyGenerator {
+        &self.key_generator
     }
 }
 

@@ -20,6 +20,7 @@ use crate::measure::{Window, median, micros};
 use crate::options::Options;
 use crate::publish::{add_rows, measure_in_turn, start_systems};
 use crate::report::{self, LOAD_HEADER, Table, at_most};
+use crate::stored::Writer;
 use crate::{wait, writes};
 
 mod client;
@@ -118,6 +119,12 @@ impl Fleet for GrpcFleet {
     }
 }
 
+impl Writer for GrpcLoadClient {
+    fn generator(&self) -> &KeyGenerator {
+        &self.key_generator
+    }
+}
+
 impl Client for GrpcLoadClient {
     async fn call(&mut self) -> anyhow::Result<()> {
         let (key, stamp) = self.key_generator.next();
@@ -154,6 +161,9 @@ struct Listeners {
 #[derive(Default)]
 struct ListenerProgress {
     ready: AtomicU64,
+    /// The MD5 of the last published content.
+    published: Mutex<String>,
+    /// Number of times that a listener has read new content with that MD5.
     pushes: AtomicU64,
     failed: AtomicU64,
     last: Mutex<Option<Instant>>,
@@ -267,9 +277,12 @@ async fn listen(
                     // A notification has no content, so listen again and read the config, as real
                     // clients do.
                     connection.listen(key, &md5).await?;
-                    md5 = connection.get(key, CONTENT_PREFIX.len() + 4).await?;
-                    *progress.last.lock() = Some(Instant::now());
-                    progress.pushes.fetch_add(1, Ordering::AcqRel);
+                    let read = connection.get(key, CONTENT_PREFIX.len() + 4).await?;
+                    if read != md5 && read == *progress.published.lock() {
+                        *progress.last.lock() = Some(Instant::now());
+                        progress.pushes.fetch_add(1, Ordering::AcqRel);
+                    }
+                    md5 = read;
                 }
             }
         }
@@ -283,7 +296,7 @@ fn fan_out_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> 
             "pushing a change to {FAN_OUT_LISTENERS} listeners on {}",
             cluster.kind.name()
         ));
-        match fan_out(cluster, options) {
+        match fan_out(cluster, PUBLISHES * options.rounds as u64, options) {
             Ok((times, cpus)) => {
                 // Process CPU time has a resolution of 10 ms, so only the mean is meaningful.
                 let cpu = cpus.iter().sum::<f64>() / cpus.len().max(1) as f64;
@@ -321,6 +334,7 @@ fn fan_out_table(clusters: &[Cluster], options: &Options) -> anyhow::Result<()> 
 /// read the config, and the CPU time that the first node used.
 pub(crate) fn fan_out(
     cluster: &Cluster,
+    publishes: u64,
     options: &Options,
 ) -> anyhow::Result<(Vec<f64>, Vec<f64>)> {
     let address = cluster.address(0)?;
@@ -331,24 +345,26 @@ pub(crate) fn fan_out(
         options.threads,
     )?;
     let (mut times, mut cpus) = (Vec::new(), Vec::new());
-    for round in 1..=PUBLISHES * options.rounds as u64 {
+    for round in 1..=publishes {
         // Let the previous round's work finish so that it is not counted.
         std::thread::sleep(Duration::from_millis(500));
+        let content = format!("{CONTENT_PREFIX}{round:04}");
+        *listeners.progress.published.lock() = http::hex_md5(&content);
         let before = cluster.first_node_cpu()?;
         let started = Instant::now();
         ensure!(
-            control::publish(
-                address,
-                &WatchedKey::Shared.key(0),
-                &format!("{CONTENT_PREFIX}{round:04}")
-            ),
+            control::publish(address, &WatchedKey::Shared.key(0), &content),
             "the publish was not acknowledged"
         );
-        wait::until("the last listener to read the change", TIMEOUT, || {
-            ensure!(listeners.failed() == 0, "{} connections failed", listeners.failed());
+        let missing = || {
             let pushes = listeners.progress.pushes.load(Ordering::Acquire);
-            Ok((pushes >= round * FAN_OUT_LISTENERS as u64).then_some(()))
-        })?;
+            (round * FAN_OUT_LISTENERS as u64).saturating_sub(pushes)
+        };
+        let delivered = wait::until("the last listener to read the change", TIMEOUT, || {
+            ensure!(listeners.failed() == 0, "{} connections failed", listeners.failed());
+            Ok((missing() == 0).then_some(()))
+        });
+        delivered.with_context(|| format!("not delivered to {} listeners", missing()))?;
         let last = (*listeners.progress.last.lock()).context("a push")?;
         times.push(micros(last.duration_since(started)) as f64 / 1000.0);
         cpus.push((cluster.first_node_cpu()? - before).as_secs_f64() * 1000.0);

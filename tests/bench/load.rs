@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
+use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -68,6 +69,11 @@ impl KeyGenerator {
         self.state ^= self.state >> 7;
         self.state ^= self.state << 17;
         self.stamp += 1;
+        self.last()
+    }
+
+    /// Returns the key index and stamp that [`Self::next`] last returned.
+    pub(crate) const fn last(&self) -> (u64, u64) {
         (self.state % self.keys, self.stamp)
     }
 }
@@ -114,6 +120,16 @@ pub(crate) fn run<F: Fleet>(
     fleet: &F,
     usage: impl Fn() -> anyhow::Result<ResourceUsage>,
 ) -> anyhow::Result<Window> {
+    run_and_check(plan, fleet, usage, || Ok(()))
+}
+
+/// Like [`run`], and calls `check` after the last response, while the clients are still connected.
+pub(crate) fn run_and_check<F: Fleet>(
+    plan: &Plan,
+    fleet: &F,
+    usage: impl Fn() -> anyhow::Result<ResourceUsage>,
+    check: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<Window> {
     let threads = plan.threads.clamp(1, plan.clients.max(1));
     let phase = Arc::new(AtomicU8::new(WARM_UP));
     let barrier = Barrier::new(threads + 1);
@@ -150,12 +166,15 @@ pub(crate) fn run<F: Fleet>(
         phase.store(STOP, Ordering::Relaxed);
         let mut latencies = histogram()?;
         let mut errors = 0;
+        let mut connected = Vec::new();
         for (recorder, worker) in workers {
-            worker.join().map_err(|_| anyhow::anyhow!("a load thread panicked"))??;
+            connected.push(worker.join().map_err(|_| anyhow::anyhow!("a load thread panicked"))??);
             latencies.add(&*recorder.latencies.lock())?;
             errors += recorder.errors.load(Ordering::Relaxed);
         }
         let (elapsed, usage, dropped) = timed?;
+        check()?;
+        drop(connected);
         Ok(Window { elapsed, latencies, errors: errors + dropped, usage })
     })
 }
@@ -207,14 +226,14 @@ fn pace(plan: &Plan, feeds: &[mpsc::Sender<Arrival>], length: Duration, is_measu
 }
 
 /// Runs one load thread: connects its clients, waits for the other threads, and sends load until
-/// stopped.
+/// stopped. Returns the clients, and the runtime that their sockets need.
 fn run_thread<F: Fleet>(
     fleet: &F,
     indices: &[usize],
     queue: Vec<mpsc::Receiver<Arrival>>,
     recorder: &Arc<Recorder>,
     barrier: &Barrier,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<(Vec<F::Client>, Runtime)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let mut drivers = JoinSet::new();
     let connected = runtime
@@ -224,6 +243,7 @@ fn run_thread<F: Fleet>(
     barrier.wait();
     let clients = connected.ok().context("no runtime")?.context("connecting the clients")?;
     let runtime = runtime?;
+    let mut stopped = Vec::new();
     runtime.block_on(async {
         let mut loops = JoinSet::new();
         let mut queue = queue.into_iter();
@@ -237,17 +257,21 @@ fn run_thread<F: Fleet>(
         while recorder.phase.load(Ordering::Relaxed) != STOP && !loops.is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let drained = async { while loops.join_next().await.is_some() {} };
+        let drained = async {
+            while let Some(client) = loops.join_next().await {
+                stopped.extend(client);
+            }
+        };
         let in_time = tokio::time::timeout(GRACE, drained).await.is_ok();
         if !in_time {
             // Count unfinished requests as errors.
             recorder.errors.fetch_add(loops.len() as u64, Ordering::Relaxed);
         }
-        Ok(())
-    })
+    });
+    Ok((stopped, runtime))
 }
 
-async fn closed_loop(mut client: impl Client, recorder: Arc<Recorder>) {
+async fn closed_loop<C: Client>(mut client: C, recorder: Arc<Recorder>) -> C {
     while recorder.phase.load(Ordering::Relaxed) != STOP {
         let started = Instant::now();
         let outcome = client.call().await;
@@ -256,13 +280,14 @@ async fn closed_loop(mut client: impl Client, recorder: Arc<Recorder>) {
         }
         back_off_after_error(&outcome).await;
     }
+    client
 }
 
-async fn open_loop(
-    mut client: impl Client,
+async fn open_loop<C: Client>(
+    mut client: C,
     mut arrivals: mpsc::Receiver<Arrival>,
     recorder: Arc<Recorder>,
-) {
+) -> C {
     while let Some(arrival) = arrivals.recv().await {
         let outcome = client.call().await;
         if arrival.is_measured {
@@ -270,6 +295,7 @@ async fn open_loop(
         }
         back_off_after_error(&outcome).await;
     }
+    client
 }
 
 /// Backs off after an error, to avoid a busy loop against a server that fails fast.

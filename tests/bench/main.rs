@@ -35,13 +35,18 @@ mod process;
 mod publish;
 mod raft_state;
 mod reconnect;
+mod registrations;
 mod report;
 mod restart;
 mod rnacos;
+mod sampler;
+mod sdk_fleet;
 mod send_baseline;
 mod snapshot;
 mod start;
 mod steady_state;
+mod stored;
+mod summary;
 mod values;
 mod wait;
 mod waiters;
@@ -80,7 +85,7 @@ fn main() -> anyhow::Result<()> {
     values::prepare();
     report::print_environment(&options, limit);
     if scenario == Scenario::Compare {
-        return compare::run(&options);
+        return compare::run(&options, limit);
     }
     let all = scenario == Scenario::All;
     if all || scenario == Scenario::Publish {
@@ -127,6 +132,9 @@ fn main() -> anyhow::Result<()> {
     }
     if all || scenario == Scenario::Reconnect {
         reconnect::run(&options, limit)?;
+    }
+    if all || scenario == Scenario::Fleet {
+        sdk_fleet::run(&options, limit)?;
     }
     Ok(())
 }

@@ -15,13 +15,14 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::{Cluster, Kind};
 use crate::control;
 use crate::grpc::GrpcClient;
+use crate::grpc::session::instance_ip;
 use crate::http::{self, Connection};
 use crate::load::{self, Client, Fleet, KeyGenerator};
 use crate::measure::{Window, median, micros};
 use crate::options::Options;
 use crate::publish::{add_rows, measure_in_turn, start_systems};
 use crate::report::{self, LOAD_HEADER, Table, at_most};
-use crate::wait;
+use crate::{registrations, wait};
 
 const CLIENTS: usize = 64;
 const MIN_REGISTER_RATIO: f64 = 2.5;
@@ -45,23 +46,26 @@ enum NamingWorkload {
     /// Lists a service's instances. The fields are the number of instances and the response size in
     /// bytes.
     List(usize, usize),
-    RegisterGrpc,
 }
+
+type Measure = fn(&Cluster, &Options) -> anyhow::Result<Window>;
 
 /// Runs all naming measurements.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut clusters = start_systems(&[Kind::Quorate, Kind::Rnacos], 3, options);
     let mut table = Table::new(&LOAD_HEADER);
-    for (name, workload, floor) in [
-        ("register, HTTP", NamingWorkload::Register, Some(MIN_REGISTER_RATIO)),
-        ("beat, HTTP", NamingWorkload::Heartbeat, None),
-        ("register, gRPC", NamingWorkload::RegisterGrpc, Some(MIN_REGISTER_RATIO)),
+    let register: Measure = |it, options| measure(it, NamingWorkload::Register, options);
+    let beat: Measure = |it, options| measure(it, NamingWorkload::Heartbeat, options);
+    for (name, measure, floor) in [
+        ("register, HTTP", register, Some(MIN_REGISTER_RATIO)),
+        ("beat, HTTP", beat, None),
+        ("register, gRPC", registrations::measure, Some(MIN_REGISTER_RATIO)),
     ] {
         if !options.includes_workload(name) {
             continue;
         }
         report::progress(name);
-        let medians = measure_in_turn(&mut clusters, options, |it| measure(it, workload, options));
+        let medians = measure_in_turn(&mut clusters, options, |it| measure(it, options));
         add_rows(&mut table, name, None, &medians, |kind| floor.filter(|_| kind == Kind::Rnacos));
     }
     clusters.extend(start_systems(&[Kind::Echo], 1, options));
@@ -138,13 +142,9 @@ struct NamingFleet {
     is_echo: bool,
 }
 
-enum Transport {
-    Http(Connection, SocketAddr),
-    Grpc(GrpcClient),
-}
-
 struct NamingClient {
-    transport: Transport,
+    connection: Connection,
+    host: SocketAddr,
     key_generator: KeyGenerator,
     workload: NamingWorkload,
     is_echo: bool,
@@ -161,16 +161,12 @@ impl Fleet for NamingFleet {
         let mut clients = Vec::new();
         for index in indices {
             let address = *self.nodes.get(index % self.nodes.len().max(1)).context("no node")?;
-            let transport = if self.workload == NamingWorkload::RegisterGrpc {
-                Transport::Grpc(GrpcClient::connect_naming(address).await?)
-            } else {
-                let mut connection = Connection::new(address);
-                connection.open().await?;
-                Transport::Http(connection, address)
-            };
+            let mut connection = Connection::new(address);
+            connection.open().await?;
             let key_generator = KeyGenerator::new(*index, self.keys);
             clients.push(NamingClient {
-                transport,
+                connection,
+                host: address,
                 key_generator,
                 workload: self.workload,
                 is_echo: self.is_echo,
@@ -183,15 +179,7 @@ impl Fleet for NamingFleet {
 impl Client for NamingClient {
     async fn call(&mut self) -> anyhow::Result<()> {
         let (key, stamp) = self.key_generator.next();
-        let (connection, host) = match &mut self.transport {
-            // A connection has one instance per service, so each new port replaces the previous
-            // one.
-            Transport::Grpc(client) => {
-                let port = u16::try_from(stamp % 60_000)?;
-                return client.register(&format!("grpc-{}", key % SERVICES), port).await;
-            }
-            Transport::Http(connection, host) => (connection, *host),
-        };
+        let host = self.host;
         let request = match self.workload {
             NamingWorkload::Register => {
                 // Vary the weight, because an identical registration changes nothing.
@@ -205,10 +193,9 @@ impl Client for NamingClient {
                 http::get(host, &format!("/{length}"))
             }
             NamingWorkload::List(count, _) => http::get(host, &list_path(count)),
-            NamingWorkload::RegisterGrpc => return Ok(()),
         };
-        connection.send(&request).await?;
-        let (response, _) = connection.receive().await?;
+        self.connection.send(&request).await?;
+        let (response, _) = self.connection.receive().await?;
         ensure!(response.status == 200, "unexpected response (HTTP {})", response.status);
         Ok(())
     }
@@ -223,24 +210,10 @@ fn measure(
     let is_echo = cluster.kind == Kind::Echo;
     let count =
         if matches!(workload, NamingWorkload::List(..)) { 1 } else { cluster.addresses.len() };
-    let address = |at| match workload {
-        NamingWorkload::RegisterGrpc => cluster.grpc_address(at),
-        NamingWorkload::Register | NamingWorkload::Heartbeat | NamingWorkload::List(..) => {
-            cluster.address(at)
-        }
-    };
-    let nodes = (0..count).map(address).collect::<anyhow::Result<_>>()?;
+    let nodes = cluster.addresses.iter().copied().take(count).collect();
     load::run(&plan, &NamingFleet { nodes, keys: options.keys, workload, is_echo }, || {
         cluster.resource_usage()
     })
-}
-
-/// Measures one window of instance registrations over gRPC.
-pub(crate) fn measure_grpc_registrations(
-    cluster: &Cluster,
-    options: &Options,
-) -> anyhow::Result<Window> {
-    measure(cluster, NamingWorkload::RegisterGrpc, options)
 }
 
 /// Prints the time from a registration on one node until all subscribers on another are notified.
@@ -251,7 +224,7 @@ fn push_latency_table(clusters: &[Cluster], options: &Options) -> anyhow::Result
             "pushing a registration to {SUBSCRIBERS} subscribers on {}",
             cluster.kind.name()
         ));
-        match measure_push_latency(cluster, options.threads.max(1)) {
+        match measure_push_latency(cluster, REGISTRATIONS, options.threads.max(1)) {
             Ok(mut times) => {
                 times.sort_by(f64::total_cmp);
                 let ours = cluster.kind == Kind::Quorate;
@@ -273,6 +246,7 @@ fn push_latency_table(clusters: &[Cluster], options: &Options) -> anyhow::Result
 /// Progress shared by the subscribers.
 #[derive(Default)]
 struct SubscriberProgress {
+    service: String,
     ready: AtomicUsize,
     /// The port of the most recently registered instance.
     port: AtomicU64,
@@ -285,10 +259,17 @@ struct SubscriberProgress {
 }
 
 /// Returns, for each registration, the milliseconds until the last subscriber received it.
-pub(crate) fn measure_push_latency(cluster: &Cluster, threads: usize) -> anyhow::Result<Vec<f64>> {
+pub(crate) fn measure_push_latency(
+    cluster: &Cluster,
+    registrations: u16,
+    threads: usize,
+) -> anyhow::Result<Vec<f64>> {
     let last_node = cluster.addresses.len().saturating_sub(1);
     let (publisher, subscribers) = (cluster.grpc_address(0)?, cluster.grpc_address(last_node)?);
-    let (progress, stop) = (Arc::<SubscriberProgress>::default(), CancellationToken::new());
+    // Use a new service, because a server may still list the instances of an earlier call.
+    let service = format!("reach-{}", std::time::UNIX_EPOCH.elapsed()?.as_millis());
+    let progress = Arc::new(SubscriberProgress { service, ..SubscriberProgress::default() });
+    let stop = CancellationToken::new();
     std::thread::scope(|scope| {
         let _ends = stop.clone().drop_guard();
         for thread in 0..threads {
@@ -302,7 +283,7 @@ pub(crate) fn measure_push_latency(cluster: &Cluster, threads: usize) -> anyhow:
                 }
             });
         }
-        register_all(publisher, &progress)
+        register_all(publisher, registrations, &progress)
     })
 }
 
@@ -317,9 +298,9 @@ async fn subscribe(
         let mut client = GrpcClient::connect_naming(address).await?;
         // Retry once, because Nacos can accept a connection shortly before its naming module knows
         // the client.
-        if client.subscribe("reach").await.is_err() {
+        if client.subscribe(&progress.service).await.is_err() {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            client.subscribe("reach").await?;
+            client.subscribe(&progress.service).await?;
         }
         progress.ready.fetch_add(1, Ordering::AcqRel);
         listening.spawn(listen(client, Arc::clone(progress)));
@@ -344,7 +325,11 @@ async fn listen(mut client: GrpcClient, progress: Arc<SubscriberProgress>) -> an
     }
 }
 
-fn register_all(address: SocketAddr, progress: &SubscriberProgress) -> anyhow::Result<Vec<f64>> {
+fn register_all(
+    address: SocketAddr,
+    registrations: u16,
+    progress: &SubscriberProgress,
+) -> anyhow::Result<Vec<f64>> {
     let wait_for_all = |description: &str, count: &AtomicUsize| {
         wait::until(description, TIMEOUT, || match progress.failed.lock().take() {
             Some(error) => Err(error),
@@ -355,14 +340,18 @@ fn register_all(address: SocketAddr, progress: &SubscriberProgress) -> anyhow::R
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut publisher = runtime.block_on(GrpcClient::connect_naming(address))?;
     let mut times = Vec::new();
-    for port in 1..=REGISTRATIONS {
+    for port in 1..=registrations {
         // Wait longer than any window in which a server batches changes.
         std::thread::sleep(Duration::from_millis(1500));
         progress.count.store(0, Ordering::Release);
         progress.port.store(port.into(), Ordering::Release);
         let started = Instant::now();
-        runtime.block_on(publisher.register("reach", port))?;
-        wait_for_all("the last subscriber", &progress.count)?;
+        let instance = (instance_ip(0), port).into();
+        runtime.block_on(publisher.register(&progress.service, instance, 0))?;
+        wait_for_all("the last subscriber", &progress.count).with_context(|| {
+            let missing = SUBSCRIBERS.saturating_sub(progress.count.load(Ordering::Acquire));
+            format!("not delivered to {missing} subscribers")
+        })?;
         let last = (*progress.last.lock()).context("no subscriber was notified")?;
         times.push(micros(last.duration_since(started)) as f64 / 1000.0);
     }

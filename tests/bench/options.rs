@@ -13,7 +13,8 @@ use crate::load::Plan;
 /// A group of measurements.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// One node against Nacos and three nodes against etcd: the results in docs/benchmarks.md.
+    /// One node against Nacos and r-nacos, including the fleet, and three nodes against etcd: the
+    /// results in docs/benchmarks.md.
     Compare,
     /// Writes spread over all three nodes.
     Publish,
@@ -45,6 +46,8 @@ pub(crate) enum Scenario {
     LargeService,
     /// Recovery of a fleet, with authentication and TLS, from a lost node and a full restart.
     Reconnect,
+    /// Memory and CPU of one node while a fleet starts, rests, is redeployed and disconnects.
+    Fleet,
     /// Every scenario except `compare`.
     All,
     /// Runs the echo baseline server. Used internally by the benchmark.
@@ -77,7 +80,7 @@ pub(crate) struct Options {
     /// Number of windows per system and workload. The median is printed.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// For `compare`, `grpc`, `naming`, `mcp-lookup` and `rights`: run only the workloads whose name contains this text,
+    /// For `compare`, `fleet`, `grpc`, `naming`, `mcp-lookup` and `rights`: run only the workloads whose name contains this text,
     /// such as "register, gRPC". "fan-out", "listeners", "reach" and "memory" select the additional
     /// tables.
     #[arg(long)]
@@ -91,8 +94,8 @@ pub(crate) struct Options {
     /// A second Quorate binary, measured in turn with the first as the system `baseline`.
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
-    /// HTTP address of a running standalone Nacos without authentication, for `compare`. The
-    /// benchmark writes to it, so use a disposable server.
+    /// HTTP address of a running standalone Nacos without authentication, for `compare` and
+    /// `fleet`. The benchmark writes to it, so use a disposable server.
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) nacos: Option<SocketAddr>,
     /// Process ID of that Nacos, which adds its CPU time and memory to the results.
@@ -146,7 +149,8 @@ pub(crate) struct Options {
     /// Number of long polls in the fan-out measurement, and of idle gRPC listeners.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) waiters: usize,
-    /// Duration of the idle CPU measurement, and of the rest after the writes of `memory`, in seconds.
+    /// Duration of the idle CPU measurement, of the rest after the writes of `memory`, and of the
+    /// rest before `compare` reads the idle memory, in seconds.
     #[arg(long, default_value_t = 10.0)]
     idle_seconds: f64,
     /// Numbers of registered servers that `mcp-lookup` compares.
@@ -172,6 +176,8 @@ pub(crate) struct Options {
     pub(crate) keep: bool,
     #[command(flatten)]
     pub(crate) large_service: LargeServiceOptions,
+    #[command(flatten)]
+    pub(crate) fleet: FleetOptions,
     #[command(flatten)]
     pub(crate) reconnect: ReconnectOptions,
     #[command(flatten)]
@@ -219,22 +225,62 @@ pub(crate) struct LargeServiceOptions {
     pub(crate) deploy_seconds: u64,
 }
 
-/// Options of the `reconnect` scenario.
+/// The addresses of the clients in the `fleet` scenario.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Addresses {
+    /// Each client connects from its own address, as pods do.
+    Distinct,
+    /// All connections come from a load balancer. Each client reports and registers its own address.
+    Balancer,
+    /// All clients connect from, report and register one address, with different ports.
+    Host,
+}
+
+impl Addresses {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Distinct => "distinct",
+            Self::Balancer => "balancer",
+            Self::Host => "host",
+        }
+    }
+}
+
+/// Options of the `fleet` scenario. The first four also apply to `reconnect`.
 #[derive(Args)]
-#[command(next_help_heading = "reconnect")]
-pub(crate) struct ReconnectOptions {
-    /// Number of clients.
-    #[arg(long, default_value_t = 15_000)]
-    pub(crate) fleet: usize,
-    /// Number of services, among which the clients' instances are divided.
-    #[arg(long, default_value_t = 1000)]
-    pub(crate) services: usize,
+#[command(next_help_heading = "fleet")]
+pub(crate) struct FleetOptions {
+    /// Number of clients (default: 5,000, or 15,000 for `reconnect`).
+    #[arg(id = "fleet", long = "fleet", value_name = "CLIENTS")]
+    pub(crate) clients: Option<usize>,
+    /// Number of services, among which the clients' instances are divided (default: a fifth of the
+    /// clients, or 1,000 for `reconnect`).
+    #[arg(long)]
+    pub(crate) services: Option<usize>,
     /// Number of configs that each client listens to.
     #[arg(long, default_value_t = 10)]
     pub(crate) listens: usize,
     /// Number of services that each client subscribes to.
     #[arg(long, default_value_t = 5)]
     pub(crate) subscriptions: usize,
+    /// Addresses of the clients. Each value is a separate run.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "distinct,balancer,host")]
+    pub(crate) addresses: Vec<Addresses>,
+    /// Length of the rests after the start and after the disconnect, in seconds.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) rest_seconds: u64,
+    /// Length of the deployment, in seconds.
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) churn_seconds: u64,
+    /// Percentage of the clients that the deployment replaces each minute.
+    #[arg(long, default_value_t = 5)]
+    pub(crate) churn_percent: u32,
+}
+
+/// Options of the `reconnect` scenario.
+#[derive(Args)]
+#[command(next_help_heading = "reconnect")]
+pub(crate) struct ReconnectOptions {
     /// Use separate config and naming connections, as the Java SDK does. This needs two open files
     /// per client.
     #[arg(long)]

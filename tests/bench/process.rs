@@ -130,16 +130,38 @@ pub(crate) fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
 
 /// Returns the resident memory of a process, in bytes.
 pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
-    status_bytes(pid, "VmRSS:")
+    Ok(memory(pid)?.resident_bytes)
+}
+
+/// The resident memory of a process, and its two main parts.
+#[derive(Clone, Copy)]
+pub(crate) struct Memory {
+    pub(crate) resident_bytes: u64,
+    /// The heap and the stacks.
+    pub(crate) anonymous_bytes: u64,
+    /// Pages of the binary and of other mapped files, which the kernel can reclaim.
+    pub(crate) file_bytes: u64,
+}
+
+pub(crate) fn memory(pid: u32) -> anyhow::Result<Memory> {
+    let status = read_status(pid)?;
+    Ok(Memory {
+        resident_bytes: status_bytes(&status, "VmRSS:")?,
+        anonymous_bytes: status_bytes(&status, "RssAnon:")?,
+        file_bytes: status_bytes(&status, "RssFile:")?,
+    })
 }
 
 /// Returns the highest resident memory that a process has had, in bytes.
 pub(crate) fn peak_bytes(pid: u32) -> anyhow::Result<u64> {
-    status_bytes(pid, "VmHWM:")
+    status_bytes(&read_status(pid)?, "VmHWM:")
 }
 
-fn status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+fn read_status(pid: u32) -> anyhow::Result<String> {
+    Ok(fs::read_to_string(format!("/proc/{pid}/status"))?)
+}
+
+fn status_bytes(status: &str, field: &str) -> anyhow::Result<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|rest| rest.split_whitespace().next()).context("the process exited")?;
     Ok(kib.parse::<u64>()? * 1024)

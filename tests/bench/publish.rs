@@ -171,7 +171,7 @@ fn measure(cluster: &Cluster, load: &Load, options: &Options) -> anyhow::Result<
 }
 
 /// Publishes values of one size.
-pub(crate) fn measure_publishes(
+fn measure_publishes(
     cluster: &Cluster,
     plan: &Plan,
     keys: u64,

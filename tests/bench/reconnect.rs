@@ -18,7 +18,7 @@ use self::fleet::{Counts, Progress, Role, SdkClient, SdkFleet};
 use crate::cluster::{Cluster, Kind};
 use crate::grpc::session::Profile;
 use crate::measure::median;
-use crate::options::{Options, ReconnectOptions};
+use crate::options::Options;
 use crate::report::{self, Table, at_most};
 use crate::{access, process, raft_state, wait, writes};
 
@@ -26,6 +26,8 @@ mod fleet;
 mod tls;
 
 const NODES: usize = 3;
+const DEFAULT_CLIENTS: usize = 15_000;
+const DEFAULT_SERVICES: usize = 1000;
 const TLS_FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/tls");
 const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,9 +53,10 @@ struct Storm {
 
 /// Measures each system once per round and prints a recovery table and a memory table.
 pub(crate) fn run(options: &Options, open_files: usize) -> anyhow::Result<()> {
-    let ReconnectOptions { fleet, services, subscriptions, .. } = options.reconnect;
+    let fleet = options.fleet.clients.unwrap_or(DEFAULT_CLIENTS);
+    let services = options.fleet.services.unwrap_or(DEFAULT_SERVICES);
     ensure!(
-        (subscriptions.max(1)..=fleet).contains(&services),
+        (options.fleet.subscriptions.max(1)..=fleet).contains(&services),
         "--services must be at least --subscriptions and at most --fleet"
     );
     let connections = fleet * roles(options).len();
@@ -147,7 +150,7 @@ fn start_cluster(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
 impl Storm {
     /// Starts the clients gradually and waits until all are served.
     fn start(cluster: &Cluster, token: String, options: &Options) -> anyhow::Result<Self> {
-        let sizes = &options.reconnect;
+        let sizes = &options.fleet;
         let fleet = Arc::new(SdkFleet {
             nodes: (0..NODES).map(|node| cluster.grpc_address(node)).collect::<Result<_, _>>()?,
             profile: Profile {
@@ -157,8 +160,8 @@ impl Storm {
                 connect_timeout: fleet::CONNECT_TIMEOUT,
                 request_timeout: fleet::REQUEST_TIMEOUT,
             },
-            clients: sizes.fleet,
-            services: sizes.services,
+            clients: sizes.clients.unwrap_or(DEFAULT_CLIENTS),
+            services: sizes.services.unwrap_or(DEFAULT_SERVICES),
             subscriptions: sizes.subscriptions,
             listens: sizes.listens,
             keys: options.keys.max(1),
@@ -169,7 +172,7 @@ impl Storm {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(options.threads.max(1)).enable_all().build()?;
         let mut storm = Self { runtime, fleet, connections: Vec::new() };
-        for number in 0..sizes.fleet {
+        for number in 0..storm.fleet.clients {
             for &role in roles(options) {
                 let (fleet, progress) = (Arc::clone(&storm.fleet), Arc::default());
                 storm.connections.push(Arc::clone(&progress));

@@ -101,6 +101,18 @@ pub(crate) fn skip(kind: Kind, error: &anyhow::Error) {
     println!("SKIP {}: {error:#}", kind.name());
 }
 
+/// Reports that a system did not complete a workload, and why.
+pub(crate) fn failure(kind: Kind, error: &anyhow::Error) {
+    println!("FAILED {}: {error:#}", kind.name());
+}
+
+/// Prints a progress line with the time of day in UTC, for matching it with a profile or a log.
+pub(crate) fn timed_progress(message: &str) {
+    let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let time = format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    progress(&format!("{time} {message}"));
+}
+
 /// Prints a progress line.
 pub(crate) fn progress(message: &str) {
     println!("... {message}");

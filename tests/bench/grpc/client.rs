@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use bytes::{BufMut as _, Bytes};
+use bytes::{Buf, BufMut as _, Bytes};
 use prost::Message as _;
 use serde::Deserialize;
 
@@ -32,11 +32,22 @@ pub(crate) struct GrpcClient {
 
 /// Encodes a payload as a length-prefixed gRPC message.
 pub(super) fn message(kind: &str, body: String, token: &str) -> Vec<u8> {
-    let token = Some(token).filter(|token| !token.is_empty());
+    let token = (!token.is_empty()).then_some(("accessToken", token));
+    message_from("127.0.0.1", token, kind, body)
+}
+
+/// Like [`message`], with the address that the client reports and any headers.
+pub(super) fn message_from<'a>(
+    client_ip: &str,
+    headers: impl IntoIterator<Item = (&'a str, &'a str)>,
+    kind: &str,
+    body: String,
+) -> Vec<u8> {
+    let headers = headers.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
     let metadata = Metadata {
         r#type: kind.to_owned(),
-        client_ip: "127.0.0.1".to_owned(),
-        headers: token.map(|it| ("accessToken".to_owned(), it.to_owned())).into_iter().collect(),
+        client_ip: client_ip.to_owned(),
+        headers: headers.collect(),
     };
     let body = Any { type_url: String::new(), value: body.into() };
     let payload = Payload { metadata: Some(metadata), body: Some(body) };
@@ -48,7 +59,8 @@ pub(super) fn message(kind: &str, body: String, token: &str) -> Vec<u8> {
     message
 }
 
-fn read(message: Bytes) -> anyhow::Result<(String, Bytes)> {
+/// Returns the type and the JSON body of a payload.
+pub(super) fn read(message: impl Buf) -> anyhow::Result<(String, Bytes)> {
     let payload = Payload::decode(message)?;
     let kind = payload.metadata.context("no metadata")?.r#type;
     Ok((kind, payload.body.context("no body")?.value))
@@ -182,10 +194,17 @@ impl GrpcClient {
         self.request("ConfigBatchListenRequest", body).await.map(drop)
     }
 
-    /// Registers an instance, replacing this connection's previous instance of the service.
-    pub(crate) async fn register(&mut self, service: &str, port: u16) -> anyhow::Result<()> {
+    /// Registers an instance, with `version` in its metadata.
+    pub(crate) async fn register(
+        &mut self,
+        service: &str,
+        address: SocketAddr,
+        version: u32,
+    ) -> anyhow::Result<()> {
+        let ip = address.ip();
+        let port = address.port();
         let body = format!(
-            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"10.2.2.2","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{}}}}}}"#
+            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"{ip}","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{"version":"{version}"}}}}}}"#
         );
         self.request("InstanceRequest", body).await.map(drop)
     }

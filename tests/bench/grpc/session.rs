@@ -13,11 +13,12 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use bytes::BytesMut;
 use rustls::pki_types::ServerName;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpSocket;
 use tokio_rustls::TlsConnector;
 
-use super::client::message;
+use super::client::{message_from, read};
 pub(crate) use super::decoder::Received;
 use super::decoder::{Decoder, WINDOW_BYTES};
 use super::raw_connection::{
@@ -33,6 +34,12 @@ const READ_BYTES: usize = 64 * 1024;
 /// HTTP/2's initial flow-control window and maximum frame size.
 const DEFAULT_WINDOW_BYTES: u32 = 65_535;
 const MAX_FRAME_BYTES: usize = 16 * 1024;
+/// Time for which the Java SDK waits after the setup, if the server does not acknowledge setups.
+const SETUP_DELAY: Duration = Duration::from_millis(100);
+/// Time for which a closing session waits for the server to close its side.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pushes that have their own response type, by the name without `Request` or `Response`.
+const PUSH_TYPES: [&str; 3] = ["ConfigChangeNotify", "ClientDetection", "SetupAck"];
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
@@ -50,12 +57,36 @@ pub(crate) struct Profile {
     pub(crate) request_timeout: Duration,
 }
 
+impl Profile {
+    /// Returns the settings of an anonymous client without TLS that keeps whole messages.
+    pub(crate) const fn plain(timeout: Duration) -> Self {
+        Self {
+            tls: None,
+            token: String::new(),
+            keep: usize::MAX,
+            connect_timeout: timeout,
+            request_timeout: timeout,
+        }
+    }
+}
+
+/// The application to which a connection belongs.
+pub(crate) struct Identity {
+    pub(crate) application: String,
+    /// The address that the client reports as its own.
+    pub(crate) address: Ipv4Addr,
+    /// The source address of the connection, or `None` for the default one.
+    pub(crate) source: Option<Ipv4Addr>,
+}
+
 pub(crate) struct Session {
     socket: Box<dyn Socket>,
     decoder: Decoder,
     write: BytesMut,
     next_stream: u32,
-    token: String,
+    client_ip: String,
+    /// The headers of every request.
+    headers: Vec<(&'static str, String)>,
     request_timeout: Duration,
     pushes: VecDeque<Received>,
     response: Option<Received>,
@@ -69,13 +100,26 @@ impl Session {
         module: &str,
         profile: &Profile,
     ) -> anyhow::Result<Self> {
-        let handshake = Box::pin(Self::handshake(address, module, profile));
+        let application = "bench".to_owned();
+        let identity = Identity { application, address: Ipv4Addr::LOCALHOST, source: None };
+        Self::connect_as(&identity, address, module, profile).await
+    }
+
+    /// Like [`Self::connect`], for a specific application.
+    pub(crate) async fn connect_as(
+        identity: &Identity,
+        address: SocketAddr,
+        module: &str,
+        profile: &Profile,
+    ) -> anyhow::Result<Self> {
+        let handshake = Box::pin(Self::handshake(identity, address, module, profile));
         tokio::time::timeout(profile.connect_timeout, handshake)
             .await
             .context("the handshake timed out")?
     }
 
     async fn handshake(
+        identity: &Identity,
         address: SocketAddr,
         module: &str,
         profile: &Profile,
@@ -84,6 +128,9 @@ impl Session {
         // Close with a reset, so that TIME_WAIT does not use up the ephemeral ports.
         socket.set_zero_linger()?;
         socket.set_nodelay(true)?;
+        if let Some(source) = identity.source {
+            socket.bind((source, 0).into())?;
+        }
         let stream = socket.connect(address).await?;
         let socket: Box<dyn Socket> = match &profile.tls {
             Some(tls) => Box::new(tls.connect(ServerName::try_from("localhost")?, stream).await?),
@@ -100,39 +147,50 @@ impl Session {
             &(WINDOW_BYTES - DEFAULT_WINDOW_BYTES).to_be_bytes(),
         );
         frame(&mut write, HEADERS, END_HEADERS, BIDI_STREAM_ID, STREAM_HEADERS);
+        let application = &identity.application;
+        let name_header = if module == "config" { "Client-AppName" } else { "app" };
+        let mut headers = vec![(name_header, application.clone())];
+        headers.extend((!profile.token.is_empty()).then(|| ("accessToken", profile.token.clone())));
         let mut session = Self {
             socket,
             decoder: Decoder::new(profile.keep),
             write,
             next_stream: 3,
-            token: profile.token.clone(),
+            client_ip: identity.address.to_string(),
+            headers,
             request_timeout: profile.request_timeout,
             pushes: VecDeque::new(),
             response: None,
         };
-        session.request("ServerCheckRequest", "{}".to_owned()).await?;
+        let check = session.request("ServerCheckRequest", "{}".to_owned()).await?;
         let setup = format!(
-            r#"{{"clientVersion":"Nacos-Java-Client:v2.5.1","abilityTable":{{}},"labels":{{"source":"sdk","module":"{module}","AppName":"bench"}}}}"#
+            r#"{{"clientVersion":"Nacos-Java-Client:v2.5.1","abilityTable":{{}},"labels":{{"source":"sdk","module":"{module}","AppName":"{application}"}}}}"#
         );
         session.send_on_stream("ConnectionSetupRequest", setup);
+        if check.find(r#""supportAbilityNegotiation":true"#).is_none() {
+            session.flush().await?;
+            tokio::time::sleep(SETUP_DELAY).await;
+            return Ok(session);
+        }
         let push = session.next_push().await?;
         ensure!(push.find("SetupAckRequest").is_some(), "the server did not acknowledge the setup");
         Ok(session)
     }
 
-    /// Sends a request and returns its successful response. After an error, the caller must drop
-    /// the session.
+    /// Sends a request and returns its successful response.
     pub(crate) async fn request(&mut self, kind: &str, body: String) -> anyhow::Result<Received> {
         let stream = self.next_stream;
         self.next_stream += 2;
         let headers = if stream == 3 { FIRST_UNARY_HEADERS } else { UNARY_HEADERS };
         frame(&mut self.write, HEADERS, END_HEADERS, stream, headers);
-        let request = message(kind, body, &self.token);
+        let headers = self.headers.iter().map(|(name, value)| (*name, value.as_str()));
+        let request = message_from(&self.client_ip, headers, kind, body);
         ensure!(request.len() <= MAX_FRAME_BYTES, "{kind} does not fit in one frame");
         frame(&mut self.write, DATA, END_STREAM, stream, &request);
         let deadline = tokio::time::Instant::now() + self.request_timeout;
         loop {
-            if let Some(response) = self.response.take() {
+            // A response on another stream belongs to a request that timed out.
+            if let Some(response) = self.response.take().filter(|it| it.stream == stream) {
                 ensure!(
                     response.find(r#""resultCode":200"#).is_some(),
                     "{kind} failed: {}",
@@ -186,14 +244,32 @@ impl Session {
         self.request("ServiceQueryRequest", body).await
     }
 
+    /// Ends the push stream and closes the connection, as the SDK does when it shuts down. Dropping
+    /// a session resets the connection instead.
+    pub(crate) async fn close(mut self) -> anyhow::Result<()> {
+        frame(&mut self.write, DATA, END_STREAM, BIDI_STREAM_ID, &[]);
+        self.flush().await?;
+        self.socket.shutdown().await?;
+        // The server may close its side, reset it or keep it open. None of these is an error.
+        let mut sink = tokio::io::sink();
+        let drained = tokio::io::copy(&mut self.socket, &mut sink);
+        drop(tokio::time::timeout(CLOSE_TIMEOUT, drained).await);
+        Ok(())
+    }
+
     fn send_on_stream(&mut self, kind: &str, body: String) {
-        frame(&mut self.write, DATA, 0, BIDI_STREAM_ID, &message(kind, body, ""));
+        let message = message_from(&self.client_ip, None, kind, body);
+        frame(&mut self.write, DATA, 0, BIDI_STREAM_ID, &message);
+    }
+
+    async fn flush(&mut self) -> anyhow::Result<()> {
+        self.socket.write_all_buf(&mut self.write).await?;
+        Ok(self.socket.flush().await?)
     }
 
     /// Sends the buffered output and reads once. Cancel safe.
     async fn receive(&mut self) -> anyhow::Result<()> {
-        self.socket.write_all_buf(&mut self.write).await?;
-        self.socket.flush().await?;
+        self.flush().await?;
         poll_fn(|context| {
             let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
             let mut read = ReadBuf::uninit(&mut space);
@@ -210,10 +286,9 @@ impl Session {
                 continue;
             }
             if let Some(id) = received.text_after(r#""requestId":""#) {
-                // Use one response type for every push, because Quorate matches an acknowledgment
-                // by its request ID alone.
+                let kind = PUSH_TYPES.into_iter().find(|kind| received.has_type(kind));
                 self.send_on_stream(
-                    "NotifySubscriberResponse",
+                    &format!("{}Response", kind.unwrap_or("NotifySubscriber")),
                     format!(r#"{{"resultCode":200,"requestId":"{id}"}}"#),
                 );
             }
@@ -234,6 +309,18 @@ impl Received {
     fn find(&self, text: &str) -> Option<usize> {
         let mut windows = self.bytes.windows(text.len()).take(HEAD_BYTES);
         Some(windows.position(|window| window == text.as_bytes())? + text.len())
+    }
+
+    /// Returns whether the message's type starts with `prefix`. The type follows two field tags and
+    /// two lengths, which take at most 5 bytes.
+    fn has_type(&self, prefix: &str) -> bool {
+        self.bytes.windows(prefix.len()).take(6).any(|window| window == prefix.as_bytes())
+    }
+
+    /// Parses the JSON body. The session's `Profile::keep` must not have truncated it.
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> anyhow::Result<T> {
+        let (_, body) = read(self.bytes.as_slice())?;
+        Ok(serde_json::from_slice(&body)?)
     }
 
     /// Returns the text between `prefix` and the next quote.
@@ -266,6 +353,7 @@ impl Received {
 #[derive(serde::Deserialize)]
 pub(crate) struct ListedHost {
     pub(crate) ip: Ipv4Addr,
+    pub(crate) port: u16,
     pub(crate) healthy: bool,
     pub(crate) metadata: HostMetadata,
 }

@@ -36,7 +36,9 @@ pub(crate) fn run(options: &Options, open_files: usize) -> anyhow::Result<()> {
     bench.registration_memory();
     sdk_fleet::measure_all(options, open_files, &mut bench.summary)?;
     bench.three_nodes();
-    bench.details.print("throughput: 128 B values; CPU and RSS of all nodes together");
+    if !bench.details.is_empty() {
+        bench.details.print("throughput: 128 B values; CPU and RSS of all nodes together");
+    }
     bench.summary.print();
     let Some(path) = &options.chart else { return Ok(()) };
     std::fs::write(path, chart::render(&bench.summary.comparisons))
@@ -135,7 +137,8 @@ impl Bench<'_> {
                         continue;
                     }
                 };
-                for (kind, result) in in_turn(&servers, registrations::measure_memory) {
+                let measure = |it: &Cluster| registrations::measure_memory(it, options.idle());
+                for (kind, result) in in_turn(&servers, measure) {
                     let memory = result.as_ref();
                     self.summary.record(&growth, kind, memory.map(|it| mebibytes(it.growth)));
                     self.summary.record(&peak, kind, memory.map(|it| mebibytes(it.peak)));

@@ -46,7 +46,7 @@ const MAX_CPU_RATIO: f64 = 0.4;
 const MAX_RSS_KB: f64 = 20.0;
 /// Target for the server's maximum CPU usage with 10,000 idle connections, in cores.
 const MAX_IDLE_CORES: f64 = 0.1;
-const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of concurrent connection attempts per thread.
 const MAX_CONCURRENT_CONNECTS: usize = 32;

@@ -347,7 +347,7 @@ fn register_all(
         progress.port.store(port.into(), Ordering::Release);
         let started = Instant::now();
         let instance = (instance_ip(0), port).into();
-        runtime.block_on(publisher.register(&progress.service, instance, 0))?;
+        runtime.block_on(publisher.register(&progress.service, instance, 1))?;
         wait_for_all("the last subscriber", &progress.count).with_context(|| {
             let missing = SUBSCRIBERS.saturating_sub(progress.count.load(Ordering::Acquire));
             format!("not delivered to {missing} subscribers")

@@ -150,7 +150,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 10_000)]
     pub(crate) waiters: usize,
     /// Duration of the idle CPU measurement, of the rest after the writes of `memory`, and of the
-    /// rest before `compare` reads the idle memory, in seconds.
+    /// rests in the memory measurements of `compare`, in seconds.
     #[arg(long, default_value_t = 10.0)]
     idle_seconds: f64,
     /// Numbers of registered servers that `mcp-lookup` compares.

@@ -1,12 +1,12 @@
 //! Instance registrations over gRPC, with a check that the system lists every instance.
 //!
-//! Each connection has one instance in each service, and registers them in turn with new metadata.
-//! An instance keeps its address, because systems differ in whether a new address replaces the
-//! connection's previous instance.
+//! Each connection has one instance in each service, and registers them in turn with a new weight.
+//! Other changes would not be the same work for every system: in r-nacos, a new address adds an
+//! instance instead of replacing the connection's previous one, and new metadata has no effect.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -14,8 +14,8 @@ use futures_util::future::try_join_all;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
-use crate::grpc::GrpcClient;
 use crate::grpc::session::{Profile, Session, instance_ip};
+use crate::grpc::{GrpcClient, HEALTH_CHECK_INTERVAL};
 use crate::load::{self, Client, Fleet};
 use crate::measure::Window;
 use crate::options::Options;
@@ -27,21 +27,31 @@ const SERVICES: u32 = 1000;
 /// Number of distinct IP addresses. The instances of each connection have their own port.
 const ADDRESSES: u32 = 10_000;
 const FIRST_PORT: u16 = 8000;
-/// Number of times that the memory measurement registers each instance.
+/// Number of sets of clients after which the ports repeat. Each set has new ports, so that the
+/// instances of a set that has disconnected cannot pass the check in its place.
+const PORT_RANGES: u16 = 512;
+/// Number of sets of clients in the memory measurement. Each replaces the previous one.
+const GENERATIONS: usize = 3;
+/// Number of times that each of these clients registers each instance.
 const PASSES: u32 = 2;
 /// Time for which the check waits for an outdated list. The connections are idle during the check,
 /// and r-nacos closes them after 18 s.
 const LISTED_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The anonymous memory of a node around a fixed number of registrations, in bytes.
+static NEXT_PORT_RANGE: AtomicU16 = AtomicU16::new(0);
+
+/// The anonymous memory of a node under a fixed number of registrations, in bytes.
 pub(crate) struct MemoryGrowth {
+    /// The increase until the first generation has registered its instances.
     pub(crate) growth: u64,
+    /// The peak of all generations and of the rest that follows.
     pub(crate) peak: u64,
 }
 
 struct Registrants {
     nodes: Vec<SocketAddr>,
+    first_port: u16,
     /// Number of acknowledged registrations of each client.
     counts: Vec<Arc<AtomicU32>>,
 }
@@ -49,6 +59,7 @@ struct Registrants {
 struct Registrant {
     connection: GrpcClient,
     number: u16,
+    first_port: u16,
     count: Arc<AtomicU32>,
 }
 
@@ -61,8 +72,8 @@ fn first_service(client: u16) -> u32 {
     u32::from(client) * SERVICES / u32::from(CLIENTS)
 }
 
-fn instance(client: u16, service: u32) -> (Ipv4Addr, u16) {
-    (instance_ip((u32::from(client) * SERVICES + service) % ADDRESSES), FIRST_PORT + client)
+fn instance(first_port: u16, client: u16, service: u32) -> (Ipv4Addr, u16) {
+    (instance_ip((u32::from(client) * SERVICES + service) % ADDRESSES), first_port + client)
 }
 
 impl Fleet for Registrants {
@@ -79,6 +90,7 @@ impl Fleet for Registrants {
             clients.push(Registrant {
                 connection: GrpcClient::connect_naming(address).await?,
                 number: u16::try_from(index)?,
+                first_port: self.first_port,
                 count: Arc::clone(self.counts.get(index).context("no such client")?),
             });
         }
@@ -87,12 +99,12 @@ impl Fleet for Registrants {
 }
 
 impl Client for Registrant {
-    /// Registers the next instance. Its version is the number of the pass over the services.
+    /// Registers the next instance. Its weight is the number of the pass over the services.
     async fn call(&mut self) -> anyhow::Result<()> {
         let count = self.count.load(Ordering::Relaxed);
         let service = (first_service(self.number) + count) % SERVICES;
-        let address = instance(self.number, service).into();
-        self.connection.register(&service_name(service), address, count / SERVICES).await?;
+        let address = instance(self.first_port, self.number, service).into();
+        self.connection.register(&service_name(service), address, count / SERVICES + 1).await?;
         self.count.store(count + 1, Ordering::Relaxed);
         Ok(())
     }
@@ -102,19 +114,29 @@ impl Registrants {
     fn new(cluster: &Cluster) -> anyhow::Result<Self> {
         let nodes = (0..cluster.addresses.len()).map(|node| cluster.grpc_address(node));
         let counts = (0..CLIENTS).map(|_| Arc::default()).collect();
-        Ok(Self { nodes: nodes.collect::<anyhow::Result<_>>()?, counts })
+        let range = NEXT_PORT_RANGE.fetch_add(1, Ordering::Relaxed) % PORT_RANGES;
+        let first_port = FIRST_PORT + range * CLIENTS;
+        Ok(Self { nodes: nodes.collect::<anyhow::Result<_>>()?, first_port, counts })
     }
 
-    /// Returns the address and last acknowledged version of each instance of a service.
+    /// Connects all clients, and makes each register its instances [`PASSES`] times.
+    async fn register_all(&self) -> anyhow::Result<Vec<Registrant>> {
+        let indices: Vec<usize> = (0..CLIENTS.into()).collect();
+        let mut clients = self.connect(&indices, &mut JoinSet::new()).await?;
+        try_join_all(clients.iter_mut().map(register_passes)).await?;
+        Ok(clients)
+    }
+
+    /// Returns the address and last acknowledged weight of each instance of a service.
     fn expected(&self, service: u32) -> impl Iterator<Item = ((Ipv4Addr, u16), u32)> {
         (0..CLIENTS).zip(&self.counts).filter_map(move |(client, count)| {
             let position = (service + SERVICES - first_service(client)) % SERVICES;
             let later = count.load(Ordering::Relaxed).checked_sub(position + 1)?;
-            Some((instance(client, service), later / SERVICES))
+            Some((instance(self.first_port, client, service), later / SERVICES + 1))
         })
     }
 
-    /// Fails unless the first node lists every instance with its last version.
+    /// Fails unless the first node lists every instance with its last weight.
     async fn check_listed(&self) -> anyhow::Result<()> {
         let node = *self.nodes.first().context("no node")?;
         let mut session = Session::connect(node, "naming", &Profile::plain(LISTED_TIMEOUT)).await?;
@@ -123,10 +145,10 @@ impl Registrants {
         for service in 0..SERVICES {
             loop {
                 let hosts = session.query(&service_name(service)).await?.hosts()?;
-                let is_listed = |(address, version): &((Ipv4Addr, u16), u32)| {
+                let is_listed = |(address, weight): &((Ipv4Addr, u16), u32)| {
                     let host = hosts.iter().find(|host| (host.ip, host.port) == *address);
-                    // A registration that failed may have been applied, so the version can be higher.
-                    host.and_then(|it| it.metadata.version.parse().ok()) >= Some(*version)
+                    // A registration that failed may have been applied, so the weight can be higher.
+                    host.is_some_and(|it| it.weight >= f64::from(*weight))
                 };
                 let count = self.expected(service).filter(|it| !is_listed(it)).count();
                 if count == 0 || Instant::now() >= deadline {
@@ -151,24 +173,38 @@ pub(crate) fn measure(cluster: &Cluster, options: &Options) -> anyhow::Result<Wi
 }
 
 /// Sends the same registrations to every system, whatever its speed, and watches its memory.
-pub(crate) fn measure_memory(cluster: &Cluster) -> anyhow::Result<MemoryGrowth> {
+/// The last generation stays connected for `rest`, so that the peak includes periodic tasks.
+pub(crate) fn measure_memory(cluster: &Cluster, rest: Duration) -> anyhow::Result<MemoryGrowth> {
     let pid = cluster.first_pid().context("--nacos-pid is not set")?;
-    let fleet = Registrants::new(cluster)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let before = process::memory(pid)?.anonymous_bytes;
         let peak = AnonymousPeak::watch(pid);
-        let indices: Vec<usize> = (0..CLIENTS.into()).collect();
-        let mut clients = fleet.connect(&indices, &mut JoinSet::new()).await?;
-        try_join_all(clients.iter_mut().map(register_all)).await?;
+        let mut fleet = Registrants::new(cluster)?;
+        let mut clients = fleet.register_all().await?;
         let growth = process::memory(pid)?.anonymous_bytes.saturating_sub(before);
+        for _ in 1..GENERATIONS {
+            clients.clear();
+            fleet = Registrants::new(cluster)?;
+            clients = fleet.register_all().await?;
+        }
+        try_join_all(clients.iter_mut().map(|client| stay_connected(client, rest))).await?;
         let peak = peak.finish()?;
         fleet.check_listed().await?;
         Ok(MemoryGrowth { growth, peak })
     })
 }
 
-async fn register_all(client: &mut Registrant) -> anyhow::Result<()> {
+async fn stay_connected(client: &mut Registrant, duration: Duration) -> anyhow::Result<()> {
+    let deadline = Instant::now() + duration;
+    while let Some(left) = deadline.checked_duration_since(Instant::now()) {
+        tokio::time::sleep(left.min(HEALTH_CHECK_INTERVAL)).await;
+        client.connection.check_health().await?;
+    }
+    Ok(())
+}
+
+async fn register_passes(client: &mut Registrant) -> anyhow::Result<()> {
     for _ in 0..PASSES * SERVICES {
         // Retry once, because Nacos can refuse the first request of a connection.
         if client.call().await.is_err() {

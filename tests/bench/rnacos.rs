@@ -20,8 +20,7 @@ pub(crate) fn launches(
     directory: &Path,
 ) -> anyhow::Result<(Vec<SocketAddr>, Vec<Launch>)> {
     let program = program()?;
-    // r-nacos listens on all addresses, so each port must be free on all of them.
-    let ports = free_ports(Ipv4Addr::UNSPECIFIED, 2 * count)?;
+    let ports = free_ports(Ipv4Addr::LOCALHOST, 2 * count)?;
     let (http_ports, grpc_ports) = ports.split_at_checked(count).context("two ports a node")?;
     let bootstrap_address = format!("127.0.0.1:{}", grpc_ports.first().context("no node")?);
     let mut addresses = Vec::new();
@@ -29,6 +28,7 @@ pub(crate) fn launches(
     for (index, (http, grpc)) in http_ports.iter().zip(grpc_ports).enumerate() {
         let data = directory.join(format!("node-{index}"));
         let mut environment = vec![
+            ("RNACOS_SDK_HOST", Ipv4Addr::LOCALHOST.to_string()),
             ("RNACOS_HTTP_PORT", http.to_string()),
             ("RNACOS_GRPC_PORT", grpc.to_string()),
             ("RNACOS_HTTP_CONSOLE_PORT", "0".to_owned()),

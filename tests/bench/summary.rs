@@ -4,8 +4,8 @@ use crate::cluster::Kind;
 use crate::measure::{median, median_confidence_interval};
 use crate::report::Table;
 
-/// A ratio below this factor, in either direction, is level even if all rounds agree. A few rounds
-/// agree by chance too often to show a smaller difference.
+/// The factor by which the rounds must differ, in the same direction, to count as a difference. A
+/// few rounds agree by chance too often for their direction alone to count.
 const MIN_DIFFERENCE: f64 = 1.1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -141,7 +141,8 @@ fn find_or_push<T>(all: &mut Vec<T>, is_match: impl Fn(&T) -> bool, new: T) -> O
 }
 
 /// Returns the cells for the median ratio, its confidence interval and the verdict. With up to nine
-/// rounds, the interval is the range of all ratios. The systems are level if it includes 1.
+/// rounds, the interval is the range of all ratios. The systems are level unless the whole interval
+/// is beyond [`MIN_DIFFERENCE`].
 fn compare_rounds(ours: &[f64], theirs: &[f64], unit: Unit) -> Vec<String> {
     if ours.len() != theirs.len() {
         return vec!["unpaired".to_owned()];
@@ -151,8 +152,7 @@ fn compare_rounds(ours: &[f64], theirs: &[f64], unit: Unit) -> Vec<String> {
     let ratios = || ours.iter().zip(theirs).map(ratio_of);
     let ratio = median(ratios());
     let (low, high) = median_confidence_interval(ratios());
-    let is_small = (MIN_DIFFERENCE.recip()..=MIN_DIFFERENCE).contains(&ratio);
-    let verdict = if is_small || (low..=high).contains(&1.0) {
+    let verdict = if low <= MIN_DIFFERENCE && high >= MIN_DIFFERENCE.recip() {
         "level"
     } else if (ratio > 1.0) == unit.is_higher_better() {
         "ahead"

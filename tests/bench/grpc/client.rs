@@ -194,17 +194,17 @@ impl GrpcClient {
         self.request("ConfigBatchListenRequest", body).await.map(drop)
     }
 
-    /// Registers an instance, with `version` in its metadata.
+    /// Registers an ephemeral instance.
     pub(crate) async fn register(
         &mut self,
         service: &str,
         address: SocketAddr,
-        version: u32,
+        weight: u32,
     ) -> anyhow::Result<()> {
         let ip = address.ip();
         let port = address.port();
         let body = format!(
-            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"{ip}","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{"version":"{version}"}}}}}}"#
+            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"{ip}","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":{weight}.0,"clusterName":"DEFAULT","metadata":{{"version":"1"}}}}}}"#
         );
         self.request("InstanceRequest", body).await.map(drop)
     }

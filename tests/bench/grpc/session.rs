@@ -354,6 +354,7 @@ impl Received {
 pub(crate) struct ListedHost {
     pub(crate) ip: Ipv4Addr,
     pub(crate) port: u16,
+    pub(crate) weight: f64,
     pub(crate) healthy: bool,
     pub(crate) metadata: HostMetadata,
 }

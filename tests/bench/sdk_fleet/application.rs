@@ -16,10 +16,10 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::layout::{Layout, service_name};
+use crate::grpc::HEALTH_CHECK_INTERVAL;
 use crate::grpc::session::{Profile, Received, Session};
 use crate::http::{GROUP, hex_md5};
 
-const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The SDK's number of attempts for each request, and its delay between them.
 const ATTEMPTS: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -13,12 +13,13 @@ use crate::http::{config_path, data_id};
 use crate::measure::ResourceUsage;
 use crate::options::Options;
 use crate::process::{self, Launch, Server};
-use crate::{control, etcd, http, log_baseline, nodes, rnacos, wait};
+use crate::{control, etcd, http, log_baseline, nodes, report, rnacos, wait};
 
 /// A key that only the readiness checks write.
 const PROBE_KEY: u64 = 99_999_999;
 /// Time limit for all nodes of a new cluster to acknowledge a write.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+const START_ATTEMPTS: usize = 5;
 
 /// Nacos serves gRPC at its HTTP port plus this offset.
 const NACOS_GRPC_PORT_OFFSET: u16 = 1000;
@@ -92,10 +93,23 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts `count` nodes with empty data directories and waits until each acknowledges a write.
     pub(crate) fn start(kind: Kind, count: usize, options: &Options) -> anyhow::Result<Self> {
-        let mut cluster = Self::prepare(kind, count, options)?;
-        cluster.spawn_all()?;
-        cluster.await_writes()?;
-        Ok(cluster)
+        for _ in 0..START_ATTEMPTS {
+            let mut cluster = Self::prepare(kind, count, options)?;
+            cluster.spawn_all()?;
+            let ready = cluster.await_writes();
+            // On a busy machine, a task of r-nacos can panic during startup. The process keeps
+            // running, but is too slow for a fair measurement.
+            if kind != Kind::Rnacos || !cluster.has_logged_panic() {
+                return ready.map(|()| cluster);
+            }
+            report::progress("r-nacos panicked during startup");
+        }
+        bail!("{} panicked in each of {START_ATTEMPTS} starts", kind.name())
+    }
+
+    fn has_logged_panic(&self) -> bool {
+        let mut logs = self.launches.iter().map(|launch| std::fs::read_to_string(&launch.log));
+        logs.any(|log| log.is_ok_and(|text| text.contains("panicked at")))
     }
 
     /// Chooses addresses and directories without starting anything.

@@ -3,8 +3,8 @@
 //! `cargo bench -p quorate-server --bench bench -- SCENARIO` starts the servers, alternates the
 //! load between them and prints the median of several rounds. The baselines are another Quorate
 //! binary (`--baseline`), Nacos (`--nacos`), etcd (if installed), r-nacos (`RNACOS_BIN`), a bare
-//! hyper server, a minimal replicated log and a loop of `send` calls. A missed target is printed but does not fail the run,
-//! because the machine may have been busy.
+//! hyper server, a minimal replicated log and a loop of `send` calls. A missed target is printed
+//! but does not fail the run, because the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results to stdout")]
 
 mod access;

@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::{Cluster, Kind};
 use crate::control;
 use crate::grpc::GrpcClient;
-use crate::grpc::session::instance_ip;
 use crate::http::{self, Connection};
 use crate::load::{self, Client, Fleet, KeyGenerator};
 use crate::measure::{Window, median, micros};
@@ -346,8 +345,7 @@ fn register_all(
         progress.count.store(0, Ordering::Release);
         progress.port.store(port.into(), Ordering::Release);
         let started = Instant::now();
-        let instance = (instance_ip(0), port).into();
-        runtime.block_on(publisher.register(&progress.service, instance, 1))?;
+        runtime.block_on(publisher.register(&progress.service, port))?;
         wait_for_all("the last subscriber", &progress.count).with_context(|| {
             let missing = SUBSCRIBERS.saturating_sub(progress.count.load(Ordering::Acquire));
             format!("not delivered to {missing} subscribers")

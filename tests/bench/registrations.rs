@@ -11,11 +11,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use futures_util::future::try_join_all;
+use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
+use crate::grpc::HEALTH_CHECK_INTERVAL;
 use crate::grpc::session::{Profile, Session, instance_ip};
-use crate::grpc::{GrpcClient, HEALTH_CHECK_INTERVAL};
+use crate::http::GROUP;
 use crate::load::{self, Client, Fleet};
 use crate::measure::Window;
 use crate::options::Options;
@@ -37,6 +39,7 @@ const PASSES: u32 = 2;
 /// Time for which the check waits for an outdated list. The connections are idle during the check,
 /// and r-nacos closes them after 18 s.
 const LISTED_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 static NEXT_PORT_RANGE: AtomicU16 = AtomicU16::new(0);
@@ -57,7 +60,7 @@ struct Registrants {
 }
 
 struct Registrant {
-    connection: GrpcClient,
+    session: Session,
     number: u16,
     first_port: u16,
     count: Arc<AtomicU32>,
@@ -88,7 +91,8 @@ impl Fleet for Registrants {
         for &index in indices {
             let address = *self.nodes.get(index % self.nodes.len().max(1)).context("no node")?;
             clients.push(Registrant {
-                connection: GrpcClient::connect_naming(address).await?,
+                session: Session::connect(address, "naming", &Profile::plain(REQUEST_TIMEOUT))
+                    .await?,
                 number: u16::try_from(index)?,
                 first_port: self.first_port,
                 count: Arc::clone(self.counts.get(index).context("no such client")?),
@@ -103,8 +107,13 @@ impl Client for Registrant {
     async fn call(&mut self) -> anyhow::Result<()> {
         let count = self.count.load(Ordering::Relaxed);
         let service = (first_service(self.number) + count) % SERVICES;
-        let address = instance(self.first_port, self.number, service).into();
-        self.connection.register(&service_name(service), address, count / SERVICES + 1).await?;
+        let (ip, port) = instance(self.first_port, self.number, service);
+        let service = service_name(service);
+        let weight = count / SERVICES + 1;
+        let body = format!(
+            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"{ip}","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":{weight}.0,"clusterName":"DEFAULT","metadata":{{"version":"1"}}}}}}"#
+        );
+        self.session.request("InstanceRequest", body).await?;
         self.count.store(count + 1, Ordering::Relaxed);
         Ok(())
     }
@@ -119,12 +128,9 @@ impl Registrants {
         Ok(Self { nodes: nodes.collect::<anyhow::Result<_>>()?, first_port, counts })
     }
 
-    /// Connects all clients, and makes each register its instances [`PASSES`] times.
-    async fn register_all(&self) -> anyhow::Result<Vec<Registrant>> {
+    async fn connect_all(&self) -> anyhow::Result<Vec<Registrant>> {
         let indices: Vec<usize> = (0..CLIENTS.into()).collect();
-        let mut clients = self.connect(&indices, &mut JoinSet::new()).await?;
-        try_join_all(clients.iter_mut().map(register_passes)).await?;
-        Ok(clients)
+        self.connect(&indices, &mut JoinSet::new()).await
     }
 
     /// Returns the address and last acknowledged weight of each instance of a service.
@@ -139,7 +145,8 @@ impl Registrants {
     /// Fails unless the first node lists every instance with its last weight.
     async fn check_listed(&self) -> anyhow::Result<()> {
         let node = *self.nodes.first().context("no node")?;
-        let mut session = Session::connect(node, "naming", &Profile::plain(LISTED_TIMEOUT)).await?;
+        let mut session =
+            Session::connect(node, "naming", &Profile::plain(REQUEST_TIMEOUT)).await?;
         let deadline = Instant::now() + LISTED_TIMEOUT;
         let mut missing = 0;
         for service in 0..SERVICES {
@@ -181,36 +188,49 @@ pub(crate) fn measure_memory(cluster: &Cluster, rest: Duration) -> anyhow::Resul
         let before = process::memory(pid)?.anonymous_bytes;
         let peak = AnonymousPeak::watch(pid);
         let mut fleet = Registrants::new(cluster)?;
-        let mut clients = fleet.register_all().await?;
+        let mut clients = fleet.connect_all().await?;
+        register_all(&mut clients).await?;
         let growth = process::memory(pid)?.anonymous_bytes.saturating_sub(before);
         for _ in 1..GENERATIONS {
-            clients.clear();
             fleet = Registrants::new(cluster)?;
-            clients = fleet.register_all().await?;
+            clients = fleet.connect_all().await?;
+            register_all(&mut clients).await?;
         }
-        try_join_all(clients.iter_mut().map(|client| stay_connected(client, rest))).await?;
+        try_join_all(clients.iter_mut().map(|it| it.stay_connected(tokio::time::sleep(rest))))
+            .await?;
         let peak = peak.finish()?;
         fleet.check_listed().await?;
         Ok(MemoryGrowth { growth, peak })
     })
 }
 
-async fn stay_connected(client: &mut Registrant, duration: Duration) -> anyhow::Result<()> {
-    let deadline = Instant::now() + duration;
-    while let Some(left) = deadline.checked_duration_since(Instant::now()) {
-        tokio::time::sleep(left.min(HEALTH_CHECK_INTERVAL)).await;
-        client.connection.check_health().await?;
-    }
-    Ok(())
+/// Makes each client register its instances [`PASSES`] times.
+async fn register_all(clients: &mut [Registrant]) -> anyhow::Result<()> {
+    let finished = Barrier::new(clients.len());
+    try_join_all(clients.iter_mut().map(|client| client.register_passes(&finished))).await.map(drop)
 }
 
-async fn register_passes(client: &mut Registrant) -> anyhow::Result<()> {
-    for _ in 0..PASSES * SERVICES {
-        // Retry once, because Nacos can refuse the first request of a connection.
-        if client.call().await.is_err() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            client.call().await?;
+impl Registrant {
+    async fn register_passes(&mut self, finished: &Barrier) -> anyhow::Result<()> {
+        for _ in 0..PASSES * SERVICES {
+            // Retry once, because Nacos can refuse the first request of a connection.
+            if self.call().await.is_err() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                self.call().await?;
+            }
+        }
+        self.stay_connected(finished.wait()).await
+    }
+
+    /// Sends health checks until `end` completes, because servers close a silent connection.
+    async fn stay_connected(&mut self, end: impl Future) -> anyhow::Result<()> {
+        let mut end = std::pin::pin!(end);
+        loop {
+            let has_ended = tokio::time::timeout(HEALTH_CHECK_INTERVAL, &mut end).await.is_ok();
+            self.session.request("HealthCheckRequest", "{}".to_owned()).await?;
+            if has_ended {
+                return Ok(());
+            }
         }
     }
-    Ok(())
 }

@@ -194,17 +194,11 @@ impl GrpcClient {
         self.request("ConfigBatchListenRequest", body).await.map(drop)
     }
 
-    /// Registers an ephemeral instance.
-    pub(crate) async fn register(
-        &mut self,
-        service: &str,
-        address: SocketAddr,
-        weight: u32,
-    ) -> anyhow::Result<()> {
-        let ip = address.ip();
-        let port = address.port();
+    /// Registers an instance. Except in r-nacos, it replaces this connection's previous instance of
+    /// the service.
+    pub(crate) async fn register(&mut self, service: &str, port: u16) -> anyhow::Result<()> {
         let body = format!(
-            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"{ip}","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":{weight}.0,"clusterName":"DEFAULT","metadata":{{"version":"1"}}}}}}"#
+            r#"{{"namespace":"public","groupName":"{GROUP}","serviceName":"{service}","type":"registerInstance","instance":{{"ip":"127.128.0.0","port":{port},"ephemeral":true,"healthy":true,"enabled":true,"weight":1.0,"clusterName":"DEFAULT","metadata":{{}}}}}}"#
         );
         self.request("InstanceRequest", body).await.map(drop)
     }

@@ -96,7 +96,7 @@ impl Cluster {
         for _ in 0..START_ATTEMPTS {
             let mut cluster = Self::prepare(kind, count, options)?;
             cluster.spawn_all()?;
-            let ready = cluster.await_writes();
+            let ready = cluster.await_writes().and_then(|()| cluster.await_readiness());
             // On a busy machine, a task of r-nacos can panic during startup. The process keeps
             // running, but is too slow for a fair measurement.
             if kind != Kind::Rnacos || !cluster.has_logged_panic() {
@@ -105,6 +105,20 @@ impl Cluster {
             report::progress("r-nacos panicked during startup");
         }
         bail!("{} panicked in each of {START_ATTEMPTS} starts", kind.name())
+    }
+
+    /// Waits until Quorate serves gRPC clients, which can be later than its first write.
+    fn await_readiness(&self) -> anyhow::Result<()> {
+        if !matches!(self.kind, Kind::Quorate | Kind::Baseline) {
+            return Ok(());
+        }
+        self.addresses.iter().try_for_each(|&address| {
+            let request = http::get(address, "/nacos/v1/console/health/readiness");
+            wait::until("readiness", STARTUP_TIMEOUT, || {
+                let (status, _) = control::exchange(address, &request, STARTUP_TIMEOUT)?;
+                Ok((status == 200).then_some(()))
+            })
+        })
     }
 
     fn has_logged_panic(&self) -> bool {

@@ -3,8 +3,8 @@
 //! `cargo bench -p quorate-server --bench bench -- SCENARIO` starts the servers, alternates the
 //! load between them and prints the median of several rounds. The baselines are another Quorate
 //! binary (`--baseline`), Nacos (`--nacos`), etcd (if installed), r-nacos (`RNACOS_BIN`), a bare
-//! hyper server, a minimal replicated log and a loop of `send` calls. A missed target is printed but does not fail the run,
-//! because the machine may have been busy.
+//! hyper server, a minimal replicated log and a loop of `send` calls. A missed target is printed
+//! but does not fail the run, because the machine may have been busy.
 #![expect(clippy::print_stdout, reason = "the benchmark prints its results to stdout")]
 
 mod access;
@@ -35,13 +35,18 @@ mod process;
 mod publish;
 mod raft_state;
 mod reconnect;
+mod registrations;
 mod report;
 mod restart;
 mod rnacos;
+mod sampler;
+mod sdk_fleet;
 mod send_baseline;
 mod snapshot;
 mod start;
 mod steady_state;
+mod stored;
+mod summary;
 mod values;
 mod wait;
 mod waiters;
@@ -80,7 +85,7 @@ fn main() -> anyhow::Result<()> {
     values::prepare();
     report::print_environment(&options, limit);
     if scenario == Scenario::Compare {
-        return compare::run(&options);
+        return compare::run(&options, limit);
     }
     let all = scenario == Scenario::All;
     if all || scenario == Scenario::Publish {
@@ -127,6 +132,9 @@ fn main() -> anyhow::Result<()> {
     }
     if all || scenario == Scenario::Reconnect {
         reconnect::run(&options, limit)?;
+    }
+    if all || scenario == Scenario::Fleet {
+        sdk_fleet::run(&options, limit)?;
     }
     Ok(())
 }

@@ -21,6 +21,11 @@ impl Table {
         self.rows.push(cells);
     }
 
+    /// Returns whether the table has only its header.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.rows.len() == 1
+    }
+
     pub(crate) fn print(&self, title: &str) {
         println!("\n{title}");
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
@@ -99,6 +104,18 @@ pub(crate) fn at_most(value: f64, digits: usize, ceiling: Option<f64>) -> String
 /// Reports that a system is skipped, and why.
 pub(crate) fn skip(kind: Kind, error: &anyhow::Error) {
     println!("SKIP {}: {error:#}", kind.name());
+}
+
+/// Reports that a system did not complete a workload, and why.
+pub(crate) fn failure(kind: Kind, error: &anyhow::Error) {
+    println!("FAILED {}: {error:#}", kind.name());
+}
+
+/// Prints a progress line with the time of day in UTC, for matching it with a profile or a log.
+pub(crate) fn timed_progress(message: &str) {
+    let seconds = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let time = format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    progress(&format!("{time} {message}"));
 }
 
 /// Prints a progress line.

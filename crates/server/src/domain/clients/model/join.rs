@@ -25,7 +25,7 @@ pub(super) const TRANSITION_MS: u64 = 60_000;
 /// Number of earlier and of later channels with which a channel is compared.
 const NEIGHBORS: usize = 64;
 /// Number of a channel's items that are compared.
-const MAX_ITEMS: usize = 64;
+pub(super) const MAX_ITEMS: usize = 64;
 const OPEN: u64 = u64::MAX;
 
 pub(crate) fn join(mut channels: Vec<ReportedChannel>) -> Vec<ClientProcess> {

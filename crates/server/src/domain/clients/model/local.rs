@@ -7,10 +7,13 @@ use quorate_core::ip;
 use quorate_core::key::GroupKey;
 
 use super::facts::{ChannelFacts, ChannelHistory};
+use super::join::MAX_ITEMS;
 use super::past_reads;
 use super::report::{NodeClients, short_hash};
 use super::report_builder::ReportBuilder;
 use super::sources::ClientSources;
+use crate::domain::clients::frameworks::is_dubbo;
+use crate::domain::clients::item::ItemName;
 use crate::domain::operation::peer_query::ClientScope;
 use crate::platform::clock;
 
@@ -125,6 +128,7 @@ fn addresses_of(sources: ClientSources<'_>, id: u64) -> Vec<String> {
 
 /// Returns the channels at a few addresses, without visiting those at other addresses. Unlike
 /// [`report`], it omits service lookups, older HTTP reads, and HTTP instances of unknown senders.
+/// Of a channel's registrations, it has only as many as the join compares.
 pub(crate) fn indexed_report(
     sources: ClientSources<'_>,
     addresses: &BTreeSet<String>,
@@ -141,5 +145,17 @@ pub(crate) fn indexed_report(
     let all = sources.connections.at(addresses).chain(polls).chain(instances).chain(closed);
     let mut builder = ReportBuilder::new(sources);
     builder.add_reads(&has_address, Some(&keys));
-    builder.finish(all.filter(|it| it.channel.host_addresses().any(has_address)))
+    let all = all.filter(|it| it.channel.host_addresses().any(has_address));
+    builder.finish(all.map(with_first_registrations))
+}
+
+/// Keeps the services that can name the process, which come before Dubbo's interfaces.
+fn with_first_registrations(mut facts: ChannelFacts) -> ChannelFacts {
+    if facts.registered.len() > MAX_ITEMS {
+        facts
+            .registered
+            .sort_by_cached_key(|it| (is_dubbo(&ItemName::new(it)), it.name().to_owned()));
+        facts.registered.truncate(MAX_ITEMS);
+    }
+    facts
 }

@@ -1,6 +1,7 @@
 //! Turns the facts of this node's channels into a report of limited size. Blocking.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
@@ -59,6 +60,32 @@ enum UseSender {
     Requests(ChannelKind, ClientIdentity),
 }
 
+/// An instance in the record of a channel. A report can visit every instance of the registry, so
+/// this refers to the record instead of copying from it.
+struct ChannelInstance {
+    channel: u64,
+    record: Arc<[Instance]>,
+    index: usize,
+}
+
+/// Returns the healthy and enabled instances that the channels have registered in a service.
+fn channel_instances(node: &Node, service: &ServiceKey) -> Box<[ChannelInstance]> {
+    let listed = service_records::snapshot(node, service).instances;
+    let healthy = listed.iter().filter(|it| it.healthy && it.enabled);
+    let healthy: HashSet<_> = healthy.map(|it| (&it.ip, it.port)).collect();
+    let mut all = Vec::new();
+    for (client, record) in node.naming().publishers(service) {
+        let channel = registrant_id(&client, service);
+        for (index, instance) in record.iter().enumerate().take(MAX_INSTANCES) {
+            if healthy.contains(&(&instance.ip, instance.port)) {
+                all.push(ChannelInstance { channel, record: Arc::clone(&record), index });
+            }
+        }
+    }
+    all.sort_by_key(|it| it.channel);
+    all.into()
+}
+
 /// Uses, each with the time of its first read, or 0.
 type TimedUses = Vec<(ItemUse, u64)>;
 
@@ -72,8 +99,8 @@ pub(super) struct ReportBuilder<'a> {
     item_lists: HashMap<Vec<ItemUse>, usize>,
     /// The state of each service, as the callers with each cluster filter see it.
     services: HashMap<(ServiceKey, Box<str>), ItemUse>,
-    /// The healthy instances of each service, by channel ID.
-    instances: HashMap<ServiceKey, HashMap<u64, Vec<RegisteredInstance>>>,
+    /// The healthy instances of each service, sorted by channel ID.
+    instances: HashMap<ServiceKey, Box<[ChannelInstance]>>,
     /// The requests that are not yet part of a reported channel.
     pending: HashMap<UseSender, (ClientChannel, TimedUses)>,
 }
@@ -223,22 +250,16 @@ impl<'a> ReportBuilder<'a> {
 
     fn instances(&mut self, service: &ServiceKey, channel: u64) -> Vec<RegisteredInstance> {
         let node = self.sources.node;
-        let by_channel = self.instances.entry(service.clone()).or_insert_with(|| {
-            let healthy = healthy_instances(node, service);
-            let find = |own: &Instance| {
-                healthy.get(&*own.ip)?.iter().find(|it| it.port == own.port).cloned()
-            };
-            let publishers = node.naming().publishers(service).into_iter();
-            publishers
-                .map(|(client, own)| {
-                    (
-                        registrant_id(&client, service),
-                        own.iter().take(MAX_INSTANCES).filter_map(find).collect(),
-                    )
-                })
-                .collect()
-        });
-        by_channel.remove(&channel).unwrap_or_default()
+        let all = self.instances.entry(service.clone());
+        let all = all.or_insert_with(|| channel_instances(node, service));
+        let first = all.partition_point(|it| it.channel < channel);
+        let own = all.iter().skip(first).take_while(|it| it.channel == channel);
+        let describe = |it: &Instance| RegisteredInstance {
+            service: service.clone(),
+            ip: it.ip.to_string(),
+            port: it.port,
+        };
+        own.filter_map(|it| it.record.get(it.index)).map(describe).collect()
     }
 
     fn add_channel(&mut self, facts: ChannelFacts) {

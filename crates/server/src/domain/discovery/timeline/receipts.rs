@@ -193,9 +193,9 @@ mod tests {
     use bytes::Bytes;
     use quorate_core::command::{Cause, Command, Presence, Proposal, ProposalId, Publish};
     use quorate_core::content::{ContentType, Md5};
+    use quorate_core::model::history;
     use quorate_core::store::Store;
     use quorate_core::time::{Revision, Timestamp};
-    use quorate_raft::node::version::FEATURE_LEVEL;
 
     use super::*;
 
@@ -208,7 +208,7 @@ mod tests {
                 Proposal { id: ProposalId::default(), time: Timestamp::at(time_ms), command };
             store.apply().proposal(Revision(revision), &proposal);
         };
-        apply(1, 0, Command::RaiseLevel { level: FEATURE_LEVEL });
+        apply(1, 0, Command::RaiseLevel { level: history::LEVEL });
         let edit_ms = 10 * WINDOW_MS;
         for (revision, time_ms) in [(2, 1000), (3, 2000), (4, edit_ms)] {
             let content = Bytes::from(revision.to_string());

@@ -26,7 +26,7 @@ pub(crate) mod locate;
 pub mod lookup;
 pub(crate) mod merge;
 mod outline;
-pub(crate) mod padding;
+pub mod padding;
 pub mod pitfall;
 pub(crate) mod profiles;
 mod properties;

@@ -20,6 +20,15 @@ pub(crate) fn with_final_newline(format: DocumentFormat, content: &[u8]) -> Opti
     Some([content, newline.as_bytes()].concat()).filter(|after| values(after) == Some(before))
 }
 
+/// Returns whether `padded` is `content` after one or more calls of `with_final_newline`. Both must
+/// have LF line endings.
+pub fn is_padded(format: DocumentFormat, content: &str, padded: &str) -> bool {
+    let added = padded.strip_prefix(content).unwrap_or_default();
+    !added.is_empty()
+        && added.bytes().all(|byte| byte == b'\n')
+        && with_final_newline(format, content.as_bytes()).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::DocumentFormat::{Json, Properties, Toml, Yaml};

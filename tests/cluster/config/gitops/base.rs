@@ -163,3 +163,39 @@ async fn creation_by_open_rollout_is_no_conflict_if_it_is_aborted() {
     assert_contains(&workspace.ok(&format!("{APPLY} --abort-rollouts")).await, "no changes");
     workspace.assert_content(added, None).await;
 }
+
+#[tokio::test]
+async fn redelivery_is_no_change_on_server() {
+    let workspace = start().await;
+    workspace.ok(APPLY).await;
+    workspace.ok(&format!("config revert {APP}")).await;
+    workspace.ok(&format!("config revert --redeliver {}", workspace.revision().await)).await;
+    let apply = async |old: &str, new: &str| {
+        workspace.write(&format!("old/{APP}"), old);
+        workspace.write(&format!("new/{APP}"), new);
+        workspace.ok(APPLY).await
+    };
+    // The revert of the commit, and a later commit of another file.
+    assert_contains(&apply("a: 2\n", "a: 1\n").await, "no changes");
+    assert_contains(&apply("a: 1\r\n", "a: 1\r\n").await, "no changes");
+    workspace.assert_content(APP, Some("a: 1\n\n")).await;
+    assert_contains(&apply("a: 1\n", "a: 3\n\n").await, "made 1 change");
+    // A commit can still remove a newline.
+    assert_contains(&apply("a: 3\n\n", "a: 3\n").await, "made 1 change");
+
+    // Here, the newline is a part of the value.
+    write_both(&workspace, APP, "a: |+\n  x\n");
+    workspace.publish(APP, "a: |+\n  x\n\n").await;
+    assert_contains(&workspace.fails(APPLY).await, &format!("{APP}: changed by ada"));
+}
+
+#[tokio::test]
+async fn conflict_names_rollout_of_interrupted_job() {
+    let workspace = start().await;
+    let job = format!("{APPLY} --request-approval --wait");
+    workspace.ok(&job).await;
+    workspace.write(&format!("new/{APP}"), "a: 3\n");
+    assert_contains(&workspace.fails(&job).await, "in rollout 1. If an interrupted job");
+    workspace.write(&format!("new/{APP}"), "a: 2\n");
+    assert_contains(&workspace.ok(&job).await, "no changes");
+}

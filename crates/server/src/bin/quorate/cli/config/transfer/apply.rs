@@ -413,7 +413,9 @@ impl ConfigUpload {
     ) -> Result<()> {
         let live = ctx.fetch_latest(name).await?;
         let content = content_for(layout, name, config, live.content());
-        if is_up_to_date(&content, &config.metadata, &live) {
+        if is_up_to_date(&content, &config.metadata, &live)
+            || base.is_some_and(|base| base.keeps_redelivery(name, &live))
+        {
             return Ok(());
         }
         if live.content().is_some() && self.only_creates(name) {

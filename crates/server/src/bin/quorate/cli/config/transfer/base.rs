@@ -7,7 +7,7 @@ use quorate::api::native_types::config::{HistoryOperation, HistoryRow};
 use quorate::codec::date::iso8601;
 use quorate::domain::config::dubbo::is_published_by_dubbo;
 
-use super::content::matches_stored;
+use super::content::{is_redelivered, matches_stored};
 use super::directory::{Folder, NoConfigFiles};
 use super::input::{InputConfig, Layout, TransferInput};
 use crate::cli::config::history;
@@ -64,7 +64,8 @@ impl BaseTree {
         new: Option<&InputConfig>,
     ) -> bool {
         let Some(config) = self.input.configs.get(name) else { return live.content().is_none() };
-        matches_stored(&self.input.layout, name, config, live)
+        (matches_stored(&self.input.layout, name, config, live)
+            || is_redelivered(name, config, live))
             && new.is_none_or(|new| !replaces_unknown_field(name, live, config, new))
     }
 }
@@ -116,6 +117,14 @@ impl BaseCheck<'_> {
         let is_from_dubbo = is_absent && is_published_by_dubbo(name.parts());
         let new = self.new.configs.get(name);
         !is_from_rollout && !is_from_dubbo && !self.base.matches(name, live, new)
+    }
+
+    /// Returns whether `live` is the new file after a redelivery, and therefore needs no publish. If
+    /// the base has the further newlines too, the new file removes them on purpose.
+    pub(super) fn keeps_redelivery(&self, name: &ResourceName, live: &CurrentConfig) -> bool {
+        let TransferInput { configs, layout, .. } = &self.base.input;
+        self.new.configs.get(name).is_some_and(|new| is_redelivered(name, new, live))
+            && !configs.get(name).is_some_and(|old| matches_stored(layout, name, old, live))
     }
 
     /// Fails with a list of the conflicts, if there are any. The list has no content.
@@ -174,5 +183,10 @@ fn describe_change(entry: &HistoryRow) -> String {
     let author = author.map(|it| format!(" by {it}")).unwrap_or_default();
     let note = entry.note.iter().find(|it| !it.is_empty());
     let note = note.map(|it| format!(", with the note {it:?}")).unwrap_or_default();
-    format!("{verb}{author} at {}{note}", iso8601(entry.time))
+    let change = format!("{verb}{author} at {}{note}", iso8601(entry.time));
+    let Some(rollout) = &entry.rollout else { return change };
+    format!(
+        "{change}, in rollout {}. If an interrupted job submitted that rollout, rerun that job first",
+        rollout.id
+    )
 }

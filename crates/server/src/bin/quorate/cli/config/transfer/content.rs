@@ -1,8 +1,11 @@
 //! Adapts a file to the stored content, so that incidental differences publish nothing.
 
+use quorate::document::format::DocumentFormat;
+use quorate::document::padding::is_padded;
 use quorate::domain::policy::fields::parse_json;
 use quorate::domain::policy::parser::parse_freeze;
 use quorate::platform::clock;
+use quorate_core::content::ContentType;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde_json::Value;
 
@@ -36,6 +39,20 @@ pub(super) fn matches_stored(
     live: &CurrentConfig,
 ) -> bool {
     is_up_to_date(&adapt(layout, name, config, live.content(), |_| {}), &config.metadata, live)
+}
+
+/// Returns whether the server has a file with the newlines that redeliveries have appended.
+pub(super) fn is_redelivered(
+    name: &ResourceName,
+    config: &InputConfig,
+    live: &CurrentConfig,
+) -> bool {
+    let Some(stored) = live.content() else { return false };
+    let kind = ContentType::parse_or_text(live.content_type.as_deref().unwrap_or_default());
+    let Some(format) = DocumentFormat::of(&name.name, kind) else { return false };
+    let with_lf = |text| text_file::match_line_endings(text, None);
+    is_padded(format, &with_lf(&config.content), &with_lf(stored))
+        && is_up_to_date(stored, &config.metadata, live)
 }
 
 /// Implements [`content_for`]. `on_freeze` receives the end of each freeze that only the server has.

@@ -115,6 +115,20 @@ async fn dry_run_names_readers_without_listener_and_other_definitions() {
 }
 
 #[tokio::test]
+async fn definition_that_gets_same_value_has_no_note() {
+    let auth = AuthCluster::start(1).await;
+    publish(&auth, SHARED, SHARED_TEXT).await;
+    publish(&auth, ORDERS, "db.password=first-secret\n").await;
+    let mut orders = connect(&auth, 1, "orders").await;
+    orders.listen(&[SHARED]).await;
+    orders.read(ORDERS).await;
+    let defined = format!("orders also gets db.password from {ORDERS}");
+    expect_notes(&auth, &format!("config set {SHARED} db.password=x --dry-run"), &[&defined]).await;
+    let replaced = notes(&auth, "config replace first-secret second -n dev --dry-run").await;
+    assert!(replaced.len() == 1 && replaced[0].contains("does not listen"), "{replaced:#?}");
+}
+
+#[tokio::test]
 #[ignore = "system: needs script for a terminal"]
 async fn write_prints_notes_with_wait_or_on_terminal() {
     let auth = AuthCluster::start(1).await;

@@ -45,24 +45,26 @@ impl<'a> KeyOverlaps<'a> {
         let mut found = BTreeMap::new();
         for group in groups {
             let mut changed = HashMap::<_, Vec<_>>::new();
-            for (config, own) in
-                group.configs.keys().filter_map(|it| change.configs.get_key_value(it))
-            {
+            for own in group.configs.keys().filter_map(|it| change.configs.get(it)) {
                 for (id, definition) in &own.keys {
-                    changed.entry(id).or_default().push((config, definition));
+                    changed.entry(id).or_default().push(definition);
                 }
             }
             for (config, holding) in group.configs.iter().filter(|_| !changed.is_empty()) {
-                // A definition is another one if it is in another config, or the change keeps it.
+                let edited = change.configs.get(config);
+                // A definition is another one if the change keeps it, or if it is in another config
+                // to which the change does not give the same value.
                 let mut add = |other: &KeyDefinition, is_kept: bool| {
                     let mut sources = changed.get(&other.id).into_iter().flatten();
-                    if let Some((_, own)) = sources.find(|(source, _)| *source != config || is_kept)
-                    {
+                    let new = edited.and_then(|it| it.keys.get(&other.id));
+                    let differs =
+                        |own: &KeyDefinition| new.is_none_or(|it| it.digest != own.digest);
+                    if let Some(own) = sources.find(|own| is_kept || differs(own)) {
                         let note = note(config, own, other);
                         found.insert((note.key.clone(), config, note.profile.clone()), note);
                     }
                 };
-                match change.configs.get(config).filter(|_| holding.mode == HoldingMode::Listens) {
+                match edited.filter(|_| holding.mode == HoldingMode::Listens) {
                     Some(own) => own.after.iter().for_each(|(it, is_kept)| add(it, *is_kept)),
                     None => match self.parse(config, holding.version) {
                         Ok(all) => all.iter().for_each(|it| add(it, false)),

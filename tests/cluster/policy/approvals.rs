@@ -158,8 +158,8 @@ async fn check_conflict_and_rejection(users: &Users) {
     let other = users.request("app", "newer").await;
     users.approve_twice(other).await;
     first.wait_for_state(other, "completed").await;
-    second.act(id, "approve").await;
-    first.wait_for_state(id, "conflicted").await;
+    assert_error(&second.act(id, "approve").await, 409, "rollout_state", "changed after");
+    ok(&users.author.act(id, "abort").await);
 
     let id = users.request("app", "rejected").await;
     ok(&first.act(id, "approve").await);

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::access::counted_approvals;
 use super::decision::StartDecision;
-use super::decision_context::{decision_context, start_decision};
+use super::decision_context::{decision_context, outdated_reason, start_decision};
 use super::error::RolloutError;
 use super::progress::{PauseReason, RolloutState, Transition};
 use super::record::{
@@ -207,6 +207,9 @@ impl<'c> ActionContext<'c> {
                 if state != RolloutState::Pending {
                     return Err(wrong_state());
                 }
+                if let Some(reason) = outdated_reason(self.state, rollout) {
+                    return Err(reject(reason));
+                }
                 if rollout.approvals.len() >= MAX_APPROVALS {
                     return Err(reject(format!("it already has {MAX_APPROVALS} approvals")));
                 }
@@ -291,7 +294,10 @@ fn revert_obstacle(state: &State, stored: &StoredRollout, date: u64) -> Option<S
     const NEW_CHANGE: &str = "publish the previous content as a new change";
     let rollout = &stored.rollout;
     if stored.completed_revision().is_none() {
-        return Some(format!("its state is {}, not completed", rollout.progress.state));
+        let state = rollout.progress.state;
+        let abort = format!("; to stop it, run `quorate rollout abort {}`", rollout.id);
+        let advice = if state.has_ended() { "" } else { &abort };
+        return Some(format!("its state is {state}, not completed{advice}"));
     }
     let age_ms = date.saturating_sub(rollout.ended.unwrap_or_default());
     let has_changed = |(key, change): &(&GroupKey, &PlannedChange)| {

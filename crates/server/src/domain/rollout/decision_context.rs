@@ -2,6 +2,7 @@
 //! configs and the access records.
 
 use quorate_core::command::ExpectedRevision;
+use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
@@ -11,6 +12,7 @@ use super::decision::{
 };
 use super::record::{CauseCode, Rollout, RolloutCause};
 use super::storage::RolloutPhase;
+use crate::domain::operation::policy_violation::ConfigPath;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::policy::strategy::timing::RolloutTiming;
 
@@ -71,18 +73,34 @@ fn access_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
 }
 
 /// Returns the conflict if a config has changed since the rollout was created, or is locked.
-pub(super) fn key_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
-    rollout.base_revisions().into_iter().find_map(|ExpectedRevision { key, revision }| {
-        let name = || key.parts().join("/");
-        if let Some(other) = state.rollout_of(&key) {
-            let message = format!("Config {} is locked by rollout {other}.", name());
-            return Some(RolloutCause::new(CauseCode::KeyInRollout, message));
-        }
-        (state.config(&key).map(|entry| entry.modify_revision()) != revision).then(|| {
-            let message = format!("Config {} changed after the rollout was created.", name());
-            RolloutCause::new(CauseCode::KeyChanged, message)
-        })
+pub(crate) fn key_conflict(state: &State, rollout: &Rollout) -> Option<RolloutCause> {
+    let lock = rollout.keys().into_iter().find_map(|key| {
+        let other = state.rollout_of(&key)?;
+        let message = format!("Config {} is locked by rollout {other}.", ConfigPath(&key));
+        Some(RolloutCause::new(CauseCode::KeyInRollout, message))
+    });
+    lock.or_else(|| {
+        let key = changed_key(state, rollout)?;
+        let message = format!("Config {} changed after the rollout was created.", ConfigPath(&key));
+        Some(RolloutCause::new(CauseCode::KeyChanged, message))
     })
+}
+
+/// Returns a config that has changed since a pending rollout was created.
+pub(super) fn changed_key(state: &State, rollout: &Rollout) -> Option<GroupKey> {
+    let has_changed = |base: &ExpectedRevision| {
+        state.config(&base.key).map(|entry| entry.modify_revision()) != base.revision
+    };
+    rollout.base_revisions().into_iter().find(has_changed).map(|base| base.key)
+}
+
+/// Tells a reviewer why approving a pending rollout is pointless, if one of its configs has changed.
+pub(crate) fn outdated_reason(state: &State, rollout: &Rollout) -> Option<String> {
+    Some(format!(
+        "config {} changed after the rollout was created. Reject or abort the rollout, and submit \
+         the change again",
+        ConfigPath(&changed_key(state, rollout)?)
+    ))
 }
 
 /// Returns the conflict if a policy requires another strategy than the rollout has.

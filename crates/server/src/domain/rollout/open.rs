@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::command::{ChangeItem, ExpectedRevision};
+use quorate_core::command::ChangeItem;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::actions::{ActionContext, RolloutAction};
+use super::decision_context::changed_key;
 use super::error::RolloutError;
 use super::progress::RolloutState;
 use super::query::{self, ChangeVersions};
@@ -33,17 +34,12 @@ fn open_rollouts<'a>(
     state: &'a State,
     namespace: Option<&'a str>,
 ) -> impl Iterator<Item = Rollout> + 'a {
-    let is_current = move |base: &ExpectedRevision| {
-        state.config(&base.key).map(|entry| entry.modify_revision()) == base.revision
-    };
     [RolloutPhase::Active, RolloutPhase::Pending]
         .into_iter()
         .flat_map(move |phase| phase.rollouts(state))
         .map(|stored| stored.rollout)
         .filter(move |it| namespace.is_none_or(|namespace| it.namespace == namespace))
-        .filter(move |it| {
-            it.progress.state.is_active() || it.base_revisions().iter().all(is_current)
-        })
+        .filter(move |it| it.progress.state.is_active() || changed_key(state, it).is_none())
 }
 
 /// Waits until this node has every acknowledged rollout.

@@ -123,11 +123,19 @@ async fn name_if_unheard(node: &Node, caller: &Caller, key: &GroupKey) -> Option
 }
 
 fn delayed_by_freeze(node: &Node, rollout: &Rollout) -> Option<String> {
-    let start = rollout.not_before?.max(rollout.created);
+    let now = node.date().0;
+    let scheduled = rollout.not_before.filter(|time| *time > now);
     let policy = NamespacePolicy::current(node, &rollout.namespace);
-    let until = policy.freeze(&rollout.keys(), start).ok()??.until_ms;
-    Some(format!(
-        "the scheduled time is in a freeze, so the rollout waits until {}",
-        iso8601(until)
-    ))
+    let until = policy.freeze(&rollout.keys(), scheduled.unwrap_or(now)).ok()??.until_ms;
+    let cause = if scheduled.is_some() {
+        "the scheduled time is in a freeze"
+    } else {
+        "the namespace is frozen"
+    };
+    let mut text = format!("{cause}, so the rollout waits until {}", iso8601(until));
+    if until > rollout.not_after {
+        text +=
+            &format!(", and expires at {} unless the freeze is ended", iso8601(rollout.not_after));
+    }
+    Some(text)
 }

@@ -9,7 +9,9 @@ use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::rollout::access::{counted_approvals, is_author_permitted};
 use crate::domain::rollout::actions::ActionContext;
 use crate::domain::rollout::decision::{StartDecision, WaitReason};
-use crate::domain::rollout::decision_context::{required_approvals, start_decision};
+use crate::domain::rollout::decision_context::{
+    key_conflict, outdated_reason, required_approvals, start_decision,
+};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query;
@@ -105,6 +107,12 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
         }
         WaitReason::Starting => "Starting.".to_owned(),
     };
+    if let Some(reason) = outdated_reason(context.state, rollout) {
+        message = format!("Cannot start: {reason}.");
+    } else if let Some(lock) = key_conflict(context.state, rollout) {
+        message +=
+            &format!(" {} This rollout fails unless that one is rolled back first.", lock.message);
+    }
     if !is_author_permitted(context.state, rollout) {
         message += " The rollout will not start unless its author's access is restored.";
     }

@@ -222,7 +222,7 @@ async fn check_part_of_rollout(case: &Case<'_>, spelling: &str) {
     let user = &case.site.developer;
     let approved = Approved::update_both(case).await;
     let line = approved.line(spelling);
-    let suggestion = format!("quorate rollout revert {}", approved.id);
+    let suggestion = format!("quorate config revert --rollout-id {}", approved.id);
     case.assert_rejected(user, &line, &[&suggestion]).await;
     let text = case.run_without_effect(user, &line).await.text();
     let (_, rest) = text.split_once(&suggestion).unwrap();

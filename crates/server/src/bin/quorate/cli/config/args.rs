@@ -124,6 +124,7 @@ pub(in crate::cli) enum ConfigCommand {
             quorate config revert [OPTIONS] NAME                  (undo the last change)\n       \
             quorate config revert [OPTIONS] NAME --to-revision N  (return to the version at N)\n       \
             quorate config revert [OPTIONS] --revision N          (undo the changes made by N)\n       \
+            quorate config revert [OPTIONS] --rollout-id ID       (undo a completed rollout)\n       \
             quorate config revert [OPTIONS] --id ID               (undo one history entry)",
         after_help = "Lists the affected configurations, and asks for confirmation if standard input \
             is a terminal. With --revision or --id, only configurations in the selected namespace \

@@ -19,6 +19,7 @@ use crate::cli::applications::reach::stored_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::redelivery;
+use crate::cli::safe_changes::rollout::revert::RolloutRevert;
 use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
 use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput, add_json_fields};
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
@@ -118,14 +119,22 @@ impl RollbackArgs {
             return self.redeliver(ctx, revision).await;
         }
         let asks = Question::is_asked(self.yes, self.dry_run);
+        if let Some(id) = self.rollout_id {
+            return RolloutRevert { id, is_dry_run: self.dry_run, asks }.perform(ctx).await;
+        }
         let plan = RollbackPlan::build(ctx, &self).await?;
-        self.check(ctx, &plan, asks)?;
         let mut submission = Submission {
             flags: (&self.approval).into(),
             is_dry_run: self.dry_run,
             ..Submission::default()
         };
         let mut names: BTreeSet<_> = plan.steps.iter().map(|it| config_of(&it.entry)).collect();
+        // The server reports a lock last, but the user probably wants to undo that rollout, which
+        // the history does not have yet. A request for approval may attach to its own rollout.
+        if !names.is_empty() && !submission.flags.request_approval {
+            OpenRollouts::load(ctx).await?.check_unlocked(ctx, &names)?;
+        }
+        self.check(ctx, &plan, asks)?;
         if let (RollbackSelector::Version { name, .. }, true) = (self.target(), names.is_empty()) {
             let name = ctx.name(name)?;
             submission.open = OpenRollouts::for_config(ctx, &name).await?;

@@ -59,6 +59,13 @@ impl UnfreezeArgs {
         for warning in &check.rollout_warnings {
             print_error(&format!("warning: {warning}"));
         }
+        for weekly in removed.iter().filter_map(|it| it.get("weekly")) {
+            print_error(&format!(
+                "warning: this deletes the weekly freeze {weekly} for all later weeks too. To restore \
+                 it, add it to policy.json after this period. If Git has policy.json, remove the \
+                 freeze there too until then, or `apply` fails or freezes the namespace again"
+            ));
+        }
         if emergency.is_some() || check.approvals == 0 {
             let request = json!({"changes": changes, "endFreeze": true, "note": note, "emergency": emergency});
             let result: Received<ChangesResult> =

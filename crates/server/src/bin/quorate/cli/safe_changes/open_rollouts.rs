@@ -103,6 +103,21 @@ impl OpenRollouts {
         Some(self.rows.iter().find(is_lock)?.rollout)
     }
 
+    /// Fails if a rollout has locked one of the configurations that a revert would change.
+    pub(in crate::cli) fn check_unlocked(
+        &self,
+        ctx: &CommandContext,
+        names: &BTreeSet<ResourceName>,
+    ) -> Result<()> {
+        let lock = names.iter().find_map(|name| Some((name, self.lock_on(name)?)));
+        let Some((name, id)) = lock else { return Ok(()) };
+        bail!(
+            "config {name} is locked by rollout {id}, which has not completed. Nothing was \
+             changed. To roll back that rollout's change, run `{}`",
+            ctx.command(&format!("rollout abort {id}"))
+        )
+    }
+
     /// Returns the ID of the started rollout that has created a configuration, and that deletes it if
     /// it is rolled back.
     pub(in crate::cli) fn creator_of(&self, name: &ResourceName) -> Option<u64> {

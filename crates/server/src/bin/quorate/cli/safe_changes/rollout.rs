@@ -3,6 +3,7 @@
 pub(in crate::cli) mod args;
 pub(super) mod format;
 mod probe;
+pub(in crate::cli) mod revert;
 mod strategy;
 pub(super) mod wait;
 
@@ -12,7 +13,7 @@ use quorate::api::native_types::rollout::{RolloutList, RolloutView};
 use quorate::codec::date::iso8601;
 use quorate::domain::rollout::actions::RolloutAction;
 use quorate::domain::rollout::query::MetadataChange;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::args::{RolloutCommand, RolloutListArgs, RolloutTarget};
 use self::wait::ROLLOUTS_PATH;
@@ -61,25 +62,48 @@ impl ApiCommand for RolloutCommand {
             Self::Promote(target) => (RolloutAction::Promote, target),
         };
         let RolloutTarget { id, note } = target;
-        let path = format!("{ROLLOUTS_PATH}/{id}/{}", action.as_str());
         // Older servers reject the field.
         let body = if skips_steps {
             json!({"reason": note, "skipSteps": true})
         } else {
             json!({"reason": note})
         };
-        let rollout: Received<RolloutView> = ctx.server.post_json(&path, &body).await?;
-        for warning in &rollout.warnings {
-            print_error(&format!("warning: {warning}"));
-        }
-        if action == RolloutAction::Revert {
-            ctx.note_change(ReachRequest::Rollout(id), false).await;
-        }
-        let done = if action == RolloutAction::Approve { "approved; " } else { "" };
-        let advice = redelivery::advice(ctx, rollout.redelivery);
-        let text = format!("{done}rollout {id} {}\n{advice}", format::status(&rollout));
-        Ok(ctx.format_result(&rollout, text).into())
+        act(ctx, id, action, &body).await
     }
+}
+
+/// Takes an action on a rollout, and returns its status.
+async fn act(
+    ctx: &CommandContext,
+    id: u64,
+    action: RolloutAction,
+    body: &Value,
+) -> Result<CommandOutput> {
+    let path = format!("{ROLLOUTS_PATH}/{id}");
+    // The server accepts a repeated approval without recording it, so compare the approvals. If this
+    // read fails, the action reports the reason.
+    let mut earlier = None;
+    if action == RolloutAction::Approve {
+        earlier = ctx.server.get_json::<RolloutView>(&path).await.ok().map(|it| it.approvals);
+    }
+    let rollout: Received<RolloutView> =
+        ctx.server.post_json(&format!("{path}/{}", action.as_str()), body).await?;
+    for warning in &rollout.warnings {
+        print_error(&format!("warning: {warning}"));
+    }
+    if action == RolloutAction::Revert {
+        ctx.note_change(ReachRequest::Rollout(id), false).await;
+    }
+    let done = if action != RolloutAction::Approve {
+        ""
+    } else if earlier.is_some_and(|it| !it.is_empty() && it == rollout.approvals) {
+        "no change: your earlier approval already counts; "
+    } else {
+        "approved; "
+    };
+    let advice = redelivery::advice(ctx, rollout.redelivery);
+    let text = format!("{done}rollout {id} {}\n{advice}", format::status(&rollout));
+    Ok(ctx.format_result(&rollout, text).into())
 }
 
 async fn list(ctx: &CommandContext, args: RolloutListArgs) -> Result<String> {

@@ -66,6 +66,12 @@ impl Question {
         Self { preview, action, replies: "[y/N]", letters: "ny" }
     }
 
+    /// Asks about a change that aborts no rollout.
+    pub(in crate::cli) fn confirm(&self) -> Result<()> {
+        screen::write(std::io::stderr(), &self.preview).context("cannot show the plan")?;
+        self.ask(&BTreeSet::new(), true)
+    }
+
     fn ask(&self, aborted: &BTreeSet<u64>, has_changes: bool) -> Result<()> {
         let ids: Vec<_> = aborted.iter().map(u64::to_string).collect();
         let abort = (!ids.is_empty()).then(|| format!("abort rollout {}", ids.join(", ")));

@@ -7,7 +7,7 @@ use crate::cli::config::args::content::OptionalConfigNameArg;
 use crate::cli::safe_changes::rollout::args::ApprovalFlag;
 
 #[derive(Debug, Clone, Args)]
-#[command(group = ArgGroup::new("target").args(["name", "id", "revision", "redeliver"]).required(true))]
+#[command(group = ArgGroup::new("target").args(["name", "id", "revision", "rollout_id", "redeliver"]).required(true))]
 pub(in crate::cli) struct RollbackArgs {
     #[command(flatten)]
     config: OptionalConfigNameArg,
@@ -20,6 +20,10 @@ pub(in crate::cli) struct RollbackArgs {
     /// ID of the history entry to undo
     #[arg(long)]
     id: Option<u64>,
+    /// Undo all changes of a rollout that completed in the last 72 hours
+    #[arg(long, value_name = "ID")]
+    #[arg(conflicts_with_all = ["force", "to_revision", "request_approval", "emergency"])]
+    pub(super) rollout_id: Option<u64>,
     /// Send the content that revision N restored again, with a newline appended, for clients whose
     /// refresh had failed
     #[arg(long, value_name = "N", conflicts_with_all = ["force", "dry_run", "to_revision"])]
@@ -53,7 +57,7 @@ pub(super) enum RollbackSelector<'a> {
 }
 
 impl RollbackArgs {
-    /// Returns what the arguments select. It does not apply to `--redeliver`.
+    /// Returns what the arguments select. It does not apply to `--rollout-id` and `--redeliver`.
     pub(super) fn target(&self) -> RollbackSelector<'_> {
         let name = self.config.name.as_deref().unwrap_or_default();
         match (self.id, self.revision, self.to_revision) {

@@ -56,7 +56,8 @@ pub(crate) enum RolloutCommand {
     /// Cancel a pending rollout, or roll back one that has started
     #[command(alias = "cancel")]
     Abort(RolloutTarget),
-    /// Undo a rollout that completed in the last 72 hours
+    /// Same as `config revert --rollout-id ID --yes`
+    #[command(hide = true)]
     Revert(RolloutTarget),
     /// Skip the remaining steps and publish to all clients
     Promote(RolloutTarget),

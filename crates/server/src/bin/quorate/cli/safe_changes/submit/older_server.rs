@@ -46,8 +46,8 @@ pub(super) async fn post(ctx: &CommandContext, path: &str, mut body: Value) -> R
             "emergency" => bail!("the server does not support policies: omit --emergency"),
             "requestApproval" => bail!(
                 "the server cannot request approval for a revert: upgrade it, or publish the earlier \
-                 content with --request-approval. If a rollout made the change, `rollout revert ID` \
-                 undoes it without approval"
+                 content with --request-approval. If a rollout made the change, `config revert \
+                 --rollout-id ID` undoes it without approval"
             ),
             "expectedRevision" => print_error(
                 "warning: this server is too old to detect a change made during the rollback",

@@ -59,7 +59,7 @@ pub(super) fn add_next_step(
         error.message += &format!(
             ". Rollout {id} made this change together with others. To undo all of them without \
              approval, run `{}`",
-            ctx.command(&format!("rollout revert {id}"))
+            ctx.command(&format!("config revert --rollout-id {id}"))
         );
     }
 }

@@ -186,11 +186,13 @@ pub(super) async fn conclude(
     for (batch, accepted) in batches.iter().zip(accepted) {
         if let Some(id) = accepted.rollout() {
             text += &describe_rollout(ctx, &accepted, id, flags);
-            let abort = ctx.command(&format!("rollout abort {id}"));
-            undo_output.print(&format!("to undo before it completes, run: {abort}"));
+            if !flags.wait {
+                let abort = ctx.command(&format!("rollout abort {id}"));
+                undo_output.print(&format!("to stop it before it completes, run: {abort}"));
+            }
             // No rollout's revert may change a policy.
             if !batch.changes_policy() {
-                let revert = ctx.command(&format!("rollout revert {id}"));
+                let revert = ctx.command(&format!("config revert --rollout-id {id}"));
                 undo_output.print(&format!("to undo afterward, run: {revert}"));
             }
             ctx.note_change(ReachRequest::Rollout(id), flags.wait).await;

@@ -1,6 +1,7 @@
 //! Tests of namespace policies: enforcement on every write path, approvals, freezes and the
 //! emergency bypass.
 
+mod advice;
 mod applicable;
 mod approvals;
 mod caller;

@@ -8,9 +8,11 @@ use crate::harness::{Cluster, Key};
 /// The example in docs/guides/policies.md, with a freeze that is always in effect.
 const POLICY: &str = r#"{
   "rules": [
-    {"group": "dubbo"},
-    {"group": "mapping"},
-    {"group": "*", "dataId": "*", "approvals": 1, "strategy": "standard", "freeze": true}
+    {"group": "DEFAULT_GROUP", "approvals": 1, "strategy": "standard", "freeze": true},
+    {"group": "QUORATE", "approvals": 1, "freeze": true},
+    {"group": "dubbo", "dataId": "*:*:*:provider:*"},
+    {"group": "dubbo", "dataId": "*:*:*:consumer:*"},
+    {"group": "dubbo", "approvals": 1, "freeze": true}
   ],
   "freezes": [{"until": "2999-01-01T00:00:00Z"}]
 }"#;
@@ -58,5 +60,6 @@ async fn dubbo_provider_starts_under_example_policy() {
     assert_eq!(output.iter().filter(|line| line.starts_with("ok   ")).count(), 4, "{output:#?}");
     let configs = client.get_path("/quorate/v1/configs").await.unwrap();
     assert!(configs.text().contains(r#""group":"dubbo""#), "no metadata: {configs:?}");
-    assert_eq!(client.try_publish(&Key::new("app"), "x").await.unwrap().status, 409);
+    let rule = Key { group: "dubbo".to_owned(), data_id: "pair.tag-router".to_owned() };
+    assert_eq!(client.try_publish(&rule, "x").await.unwrap().status, 409);
 }

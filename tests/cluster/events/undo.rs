@@ -192,3 +192,18 @@ async fn redelivery_is_advised_while_http_client_is_between_polls() {
     poll("a: 1").await;
     assert_contains(&operator.as_dev("rollout show 1", "").await, &[REDELIVER]);
 }
+
+#[tokio::test]
+async fn redelivery_after_abort_under_policy_is_offered_only_to_administrator() {
+    let operator = Operator::start().await;
+    let mut app = DevProcess::start(&operator, ([127, 0, 9, 1], 80)).await;
+    operator.as_dev("config publish dev/g/web.yaml", "a: 1").await;
+    app.listen("web.yaml").await;
+    let policy = r#"{"rules": [{"strategy": "standard"}]}"#;
+    operator.run("config publish dev/QUORATE/policy.json", policy).await.expect_success();
+    operator.as_dev("config publish dev/g/web.yaml --request-approval", "a: 2").await;
+    operator.expect("rollout show 1", &["step 1/3"]).await;
+    let aborted = operator.as_dev("rollout abort 1", "").await;
+    assert!(aborted.contains("rolled back") && !aborted.contains(REDELIVER), "{aborted}");
+    assert_contains(&operator.ok("rollout show 1").await, &[REDELIVER, "--emergency"]);
+}

@@ -170,12 +170,13 @@ async fn deregistered_service_is_down_if_starts_fail_before_or_after() {
         drop(caller);
         read_and_exit(&operator, "web.yaml", if fails_first { 0..0 } else { 2..5 }).await;
         let text = operator.expect("doctor", &["dev/g/web is down", "0. 3 starts failed"]).await;
-        let message = bot.wait_for("to undo, run: quorate rollout revert 1").await.event();
+        let message =
+            bot.wait_for("to undo, run: quorate config revert --rollout-id 1").await.event();
         assert_contains(
             &message.to_string(),
             &["dev/g/web.yaml", "quorate service events dev/g/web"],
         );
-        operator.as_dev(suggested(&text, "rollout revert"), "").await;
+        operator.as_dev(suggested(&text, "config revert"), "").await;
         operator.expect("doctor", QUIET).await;
     };
     tokio::join!(check(true, false), check(false, false), check(false, true));

@@ -41,7 +41,7 @@ impl SuspectChange {
         let rollout = recent.and_then(|it| ring::completed_rollout(state, it.modify_revision()));
         let namespace = shell::option("-n", key.namespace());
         let undo = current.and(revision).map(|revision| match rollout {
-            Some(id) => format!("quorate rollout revert {id}"),
+            Some(id) => format!("quorate config revert --rollout-id {id}"),
             None => format!("quorate config revert --revision {revision} {namespace}"),
         });
         Self { config: key.into(), revision, rollout, failed_starts, undo }

@@ -26,9 +26,14 @@ import { CheckResult } from "./check_result.tsx";
 import { StrategyEditor } from "./strategy_editor.tsx";
 import { FreezesCard, RulesCard } from "./tables.tsx";
 
-/** Dubbo applications write to the groups `dubbo` and `mapping` themselves. */
+/** Dubbo publishes its service definitions and mappings itself. Its routing rules stay protected. */
 const STARTER: PolicyDocument = {
-  rules: [{ group: "dubbo" }, { group: "mapping" }, { group: "*", approvals: 1, freeze: true }],
+  rules: [
+    { group: "dubbo", dataId: "*:*:*:provider:*" },
+    { group: "dubbo", dataId: "*:*:*:consumer:*" },
+    { group: "mapping" },
+    { group: "*", approvals: 1, freeze: true },
+  ],
 };
 const DEBOUNCE_MS = 300;
 

@@ -88,15 +88,17 @@ async fn writes_resume_within_3s_when_freed_follower_is_needed_for_quorum() {
 async fn failing_snapshots_raise_alarm_until_one_succeeds() {
     let cluster = Cluster::start_standalone(&Options::small_log().long_write_deadline()).await;
     let (client, dir) = (cluster.client(0), cluster.nodes()[0].data_dir().join("snapshot"));
+    // The node would create a missing directory again.
     fs::remove_dir(&dir).unwrap();
+    fs::write(&dir, "").unwrap();
     publish_large(client, 5).await;
     wait_for_metric(client, "quorate_problems", |count| count > 0.0).await;
     let problems = cluster_status(client).await["asked"]["problems"].to_string();
     assert!(problems.contains("snapshots keep failing"), "{problems}");
-    assert!(problems.contains("No such file or directory"), "{problems}");
+    assert!(problems.contains("Not a directory"), "{problems}");
 
-    // Once the directory exists again, the node retries the snapshot without any further write.
-    fs::create_dir(&dir).unwrap();
+    // Once the file is gone, the node retries the snapshot without any further write.
+    fs::remove_file(&dir).unwrap();
     wait_for_metric(client, "quorate_problems", |count| count == 0.0).await;
     wait_for_metric(client, "quorate_raft_purged_index", |index| index > 0.0).await;
 }

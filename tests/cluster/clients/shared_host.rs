@@ -100,7 +100,8 @@ async fn receipts_at_crowded_address_wait_for_query_or_shutdown() {
             survivor.register_at(&format!("public/g/{service}"), "127.0.3.8").await.is_success()
         );
     }
-    let _survivor = tokio::spawn(survivor.stay_connected());
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(survivor.stay_connected());
     for _ in 0..2000 {
         SdkConnection::open(&cluster.nodes()[0], "127.0.3.9", "job", "")
             .await

@@ -9,6 +9,7 @@ use rustix::pty::{self, OpenptFlags};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
+use tokio::task::JoinSet;
 
 use crate::harness::{Cluster, Key, Options, QUORATE, clear_quorate_env, quorate};
 
@@ -133,13 +134,15 @@ async fn corrupt_download_fails_and_replaces_no_file() {
     let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = proxy.local_addr().unwrap();
     let backups = fixture.cluster.nodes()[0].data_dir().join("backup");
-    let _proxy = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move {
+        let mut connections = JoinSet::new();
         loop {
             let (client, _) = proxy.accept().await.unwrap();
             let node = tokio::net::TcpStream::connect(node).await.unwrap();
-            tokio::spawn(damage_before_download(client, node, backups.clone()));
+            connections.spawn(damage_before_download(client, node, backups.clone()));
         }
-    }));
+    });
     for out in ["-", "link"] {
         let line = format!("quorate backup {out} --server {server}");
         let error = fixture.fail(&line, Stdio::null()).await;
@@ -158,7 +161,8 @@ async fn damage_before_download(
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let (mut requests, mut to_client) = client.into_split();
     let (mut responses, mut to_node) = node.into_split();
-    tokio::spawn(async move { tokio::io::copy(&mut responses, &mut to_client).await });
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move { tokio::io::copy(&mut responses, &mut to_client).await });
     let mut request = Vec::new();
     while requests.read_buf(&mut request).await? > 0 {
         if request.starts_with(b"GET /quorate/v1/backup?") {

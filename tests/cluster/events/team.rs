@@ -23,9 +23,18 @@ pub(super) struct DevProcess {
 
 impl DevProcess {
     pub(super) async fn start(operator: &Operator, address: impl Into<SocketAddr>) -> Self {
-        let (node, address) = (operator.auth.cluster.nodes()[0].grpc(), address.into());
-        let client = connect(node, &address.ip().to_string(), json!({})).await;
-        let (mut shared, mut tasks) = (client.share_connection(), JoinSet::new());
+        Self::start_with_labels(operator, address.into(), json!({})).await
+    }
+
+    pub(super) async fn start_with_labels(
+        operator: &Operator,
+        address: SocketAddr,
+        labels: Value,
+    ) -> Self {
+        let node = operator.auth.cluster.nodes()[0].grpc();
+        let client = connect(node, &address.ip().to_string(), labels).await;
+        let mut shared = client.share_connection();
+        let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             let mut ticks = tokio::time::interval(Duration::from_secs(5));
             while shared.request("HealthCheckRequest", &json!({})).await.is_ok() {

@@ -138,6 +138,39 @@ async fn failed_starts_point_to_a_publish_until_a_client_starts() {
 }
 
 #[tokio::test]
+async fn failed_starts_are_not_attributed_to_another_application_at_the_address() {
+    let operator = Operator::start().await;
+    let start = async |application: &str, port: u16| {
+        let labels = serde_json::json!({"AppName": application});
+        DevProcess::start_with_labels(&operator, ([127, 0, 9, 1], port).into(), labels).await
+    };
+    let mut old = Vec::new();
+    // Neither application has the name of its service.
+    for (application, service, port) in [("shop", "web", 80), ("billing", "invoices", 81)] {
+        operator.as_dev(&format!("config publish dev/g/{service}.yaml"), "size: 1").await;
+        let mut process = start(application, port).await;
+        process.listen(&format!("{service}.yaml")).await;
+        process.send("register", service).await;
+        old.push(process);
+    }
+    operator.as_dev("config publish dev/g/web.yaml", "size: ten").await;
+    for _ in 0..4 {
+        start("shop", 80).await.read("web.yaml").await;
+        // A command gives the server time to notice the end.
+        operator.ok("whoami").await;
+    }
+    old.clear();
+
+    operator.expect("service events dev/g/web", &["service down", "4 starts failed"]).await;
+    let neighbor = operator.expect("service events dev/g/invoices", &["service down"]).await;
+    assert!(!neighbor.contains("web.yaml"), "{neighbor}");
+    let report = operator.expect("doctor", &["dev/g/web is down", "dev/g/invoices is down"]).await;
+    for problem in report.split("\n\n").filter(|it| it.contains("[service_down]")) {
+        assert_eq!(problem.contains("web.yaml"), problem.contains("dev/g/web is down"), "{report}");
+    }
+}
+
+#[tokio::test]
 async fn jobs_are_no_failed_starts() {
     let operator = Operator::start().await;
     let mut web = change_config(&operator, "").await;

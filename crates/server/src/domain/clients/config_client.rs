@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_core::content::Md5;
+use quorate_core::naming::ServiceKey;
 use serde::{Deserialize, Serialize};
 
 use super::application::{Application, RegisteredInstance};
@@ -66,6 +67,8 @@ pub(crate) struct ConfigClient {
     pub(crate) content: Option<HeldContent>,
     /// Whether it has ever had an instance.
     pub(crate) has_registered: bool,
+    /// The services in which it is known to have had an instance.
+    pub(crate) services: Vec<ServiceKey>,
     /// Its healthy and enabled instances.
     pub(crate) instances: Vec<RegisteredInstance>,
     pub(crate) end: Option<ClientEnd>,

@@ -50,10 +50,6 @@ impl ServiceActivity {
             && self.last_change.as_ref().is_some_and(|it| it.kind == ServiceEventKind::Deleted)
     }
 
-    pub(crate) fn last_ip(&self) -> Option<&str> {
-        self.last_change.as_ref()?.ip.as_deref()
-    }
-
     /// Returns the receipt of a config change that preceded the last change of an instance.
     pub(crate) fn preceding_receipt(&self) -> Option<&ServiceEvent> {
         let since_ms = self.last_change.as_ref()?.time_ms.saturating_sub(RECEIPT_WINDOW_MS);

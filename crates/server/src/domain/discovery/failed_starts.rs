@@ -111,18 +111,21 @@ pub(crate) struct FailingProgram {
     pub(crate) change: SuspectChange,
     pub(crate) since_ms: u64,
     pub(crate) addresses: BTreeSet<String>,
-    /// The applications and addresses of the program's processes that have had an instance.
-    registrants: BTreeSet<(Application, String)>,
+    /// The applications of the program's processes that have had an instance.
+    applications: BTreeSet<Application>,
+    /// The services that those processes have registered.
+    services: BTreeSet<ServiceKey>,
 }
 
 impl FailingProgram {
-    /// Returns whether the program provides a service, whose last instance was at `ip`.
-    pub(crate) fn provides(&self, service: &ServiceKey, ip: Option<&str>) -> bool {
-        self.registrants.iter().any(|(application, address)| match application {
+    /// Returns whether the program provides a service. An address is no evidence of that, because
+    /// applications can share one.
+    pub(crate) fn provides(&self, service: &ServiceKey) -> bool {
+        self.applications.iter().any(|application| match application {
             Application::Service(own) => own == service,
             Application::Named(name) => {
                 self.key.namespace() == service.namespace()
-                    && (name == service.name() || Some(address.as_str()) == ip)
+                    && (name == service.name() || self.services.contains(service))
             }
             Application::Unnamed => false,
         })
@@ -194,9 +197,8 @@ pub(crate) async fn find(
                         .take(MAX_ADDRESSES)
                         .map(|it| it.identity.address.clone())
                         .collect(),
-                    registrants: own
-                        .map(|it| (it.application.clone(), it.identity.address.clone()))
-                        .collect(),
+                    applications: own.clone().map(|it| it.application.clone()).collect(),
+                    services: own.flat_map(|it| &it.services).cloned().collect(),
                 });
             }
         }
@@ -224,6 +226,7 @@ mod tests {
             has_listened: false,
             content: Some(HeldContent { md5: md5(minute), since_ms: None, is_initial: true }),
             has_registered: false,
+            services: Vec::new(),
             instances: Vec::new(),
             end: Some(ClientEnd { kind: EndKind::NeverRegistered, time_ms: minute * MINUTE + 900 }),
         };

@@ -172,21 +172,15 @@ impl OutageMonitor {
             self.next_search = Instant::now() + failing.pause;
             self.failing = failing.programs;
         }
-        let unexplained = tracked.into_iter().filter(|service| {
-            !self.failing.is_empty()
+        let is_newly_explained = |service: &ServiceKey| {
+            self.failing_program(service).is_some()
                 && outages::find(&self.naming, service).is_some_and(|it| !it.has_failed_starts)
-        });
-        let (mut all, _) = activity::gather(node, unexplained.collect()).await;
-        all.retain(|service, activity| self.failing_program(service, activity).is_some());
-        all.into_keys().collect()
+        };
+        tracked.into_iter().filter(is_newly_explained).collect()
     }
 
-    fn failing_program(
-        &self,
-        key: &ServiceKey,
-        activity: &ServiceActivity,
-    ) -> Option<&FailingProgram> {
-        self.failing.iter().find(|it| it.provides(key, activity.last_ip()))
+    fn failing_program(&self, key: &ServiceKey) -> Option<&FailingProgram> {
+        self.failing.iter().find(|it| it.provides(key))
     }
 
     fn is_down(
@@ -195,7 +189,7 @@ impl OutageMonitor {
         activity: &ServiceActivity,
         outage: Option<Outage>,
     ) -> bool {
-        let has_failed_starts = self.failing_program(&service.key, activity).is_some();
+        let has_failed_starts = self.failing_program(&service.key).is_some();
         ServiceFacts { has_failed_starts, ..activity.facts(service, outage) }.verdict().is_some()
             && !is_serving(&self.naming.node, &service.key)
     }
@@ -363,7 +357,7 @@ impl OutageMonitor {
         let Some((write, event)) = self.announcement(service, activity) else { return Ok(()) };
         let is_down = event.recovered_ms.is_none();
         let subscribers = event.subscribers;
-        let failing = self.failing_program(service, activity).filter(|_| is_down);
+        let failing = self.failing_program(service).filter(|_| is_down);
         let change = failing.map(|it| (&it.key, it.change.summary()));
         let writes = vec![write, ring::append_service(event, change)];
         write_kv(&self.naming.node, service, writes, self.naming.deadline()).await?;
@@ -395,7 +389,7 @@ impl OutageMonitor {
             self.set_pending(service, None);
         }
         let mut outage = outages::find(&self.naming, service)?;
-        let has_failed_starts = self.failing_program(service, activity).is_some();
+        let has_failed_starts = self.failing_program(service).is_some();
         let is_news = match record {
             Some(_) => has_failed_starts && !outage.has_failed_starts,
             None => self.unannounced.contains_key(&(service.clone(), false)),

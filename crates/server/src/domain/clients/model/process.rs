@@ -209,6 +209,7 @@ impl ClientProcess {
                     is_initial,
                 }),
                 has_registered: !services.is_empty(),
+                services,
                 instances,
                 end: self.end_of(channel),
             }

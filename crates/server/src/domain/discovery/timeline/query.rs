@@ -67,11 +67,9 @@ pub(crate) async fn list(
     if events.is_empty() && is_complete && !services::is_known(&naming.node, key) {
         return None;
     }
-    let last = events.iter().filter(|it| it.port.is_some()).max_by_key(|it| it.time_ms);
-    let last_ip = last.and_then(|it| it.ip.clone());
     // Release 0.4's CLI rejects an unknown type, so failed starts are listed as a received change.
     let failing = failing.into_iter().flat_map(|it| it.programs);
-    let failing = failing.filter(|it| it.provides(key, last_ip.as_deref()));
+    let failing = failing.filter(|it| it.provides(key));
     events.extend(failing.map(|it| ServiceEvent {
         config: Some(it.change.config.clone()),
         revision: it.change.revision,

@@ -78,7 +78,7 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
         if outage.is_none() && !service.instances.iter().any(Instance::is_serving) {
             return None;
         }
-        let starts = failing.iter().find(|it| it.provides(key, activity.last_ip()));
+        let starts = failing.iter().find(|it| it.provides(key));
         let mut facts = activity.facts(&service, outage);
         facts.turnover = turnover.get(key).map_or(&[], Vec::as_slice);
         facts.has_failed_starts = starts.is_some();

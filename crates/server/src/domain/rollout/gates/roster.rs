@@ -152,6 +152,7 @@ impl ConfigRoster {
                 has_listened: true,
                 content: None,
                 has_registered: group.registers,
+                services: Vec::new(),
                 instances: Vec::new(),
                 end: is_late
                     .then(|| ClientEnd { kind: EndKind::Unknown, time_ms: input.sample.ago(1) }),

@@ -27,6 +27,7 @@ fn listener(name: &str, connected: u64) -> ConfigClient {
         has_listened: true,
         content: None,
         has_registered: false,
+        services: Vec::new(),
         instances: Vec::new(),
         end: None,
     }

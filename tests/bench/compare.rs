@@ -53,17 +53,19 @@ impl Bench<'_> {
         if ["Config read, gRPC", "Config publish, gRPC"].iter().any(|it| self.is_selected(it)) {
             self.configs(&servers);
         }
-        self.warm_throughput("Instance registration, gRPC", &servers, |it| {
-            registrations::measure(it, options)
-        });
         self.latency("Config push to 1,000 clients", &servers, |it| {
             Ok(grpc::fan_out(it, CHANGES.into(), options)?.0)
         });
         self.latency("Instance push to 1,000 clients", &servers, |it| {
             naming::measure_push_latency(it, CHANGES, options.threads.max(1))
         });
-        let metric = Metric::charted("Memory after all workloads", Unit::Mebibytes);
+        let metric = Metric::charted("Memory after reads, writes and pushes", Unit::Mebibytes);
         self.record_memory(&metric, &servers, |it| it.resident_bytes);
+        // Each round has a new node. After several rounds, r-nacos has a backlog that occupies a core
+        // for minutes, which would slow down the other systems.
+        self.warm_throughput("Instance registration, gRPC", &servers, |it| {
+            registrations::measure(&Cluster::start(it.kind, 1, options)?, options)
+        });
     }
 
     fn is_selected(&self, workload: &str) -> bool {

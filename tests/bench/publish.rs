@@ -117,6 +117,7 @@ pub(crate) fn wait_until_idle(clusters: &[Cluster]) {
             return;
         }
     }
+    report::progress("WARNING: a server is still busy, which distorts the next measurement");
 }
 
 /// Starts the selected systems. Any that fail to start are reported and skipped.

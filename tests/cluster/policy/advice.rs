@@ -101,7 +101,7 @@ async fn printed_undo_reverts_creations_of_staged_rollout_too() {
     assert_contains(&run(&author, &format!("{undo} --note INC-1"), 0).await, "INC-1");
     assert_eq!(admin.read(GROUP, "app").await.as_deref(), Some("old"));
     assert_eq!(admin.read(GROUP, "added").await, None);
-    assert_contains(&run(&author, &format!("{undo} --dry-run"), 1).await, "it is reverted");
+    assert_contains(&run(&author, &format!("{undo} --dry-run"), 1).await, "already been reverted");
 }
 
 #[tokio::test]

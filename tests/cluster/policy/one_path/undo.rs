@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use super::conditions::{FROZEN, NEEDS_APPROVAL, NO_WRITE, freeze};
+use super::conditions::{FROZEN, LOCKED, NEEDS_APPROVAL, NO_WRITE, freeze};
 use super::fixture::{
-    ACL, ADDED, APP, Case, Contents, INITIAL, NEW, NEW_ACL, OLD, Site, check_all, pairs,
-    publish_change,
+    ACL, ADDED, APP, Case, Contents, INITIAL, NEW, NEW_ACL, OLD, Site, check_all, held_strategy,
+    pairs, publish_change,
 };
 use super::shell::Run;
-use crate::policy::caller::ok;
+use crate::policy::caller::{assert_error, ok};
 
 const POLICY: &str = r#"{"rules": [{"approvals": 1, "freeze": true}]}"#;
 const APPROVED: &str = "pool: 2\n";
@@ -19,6 +19,7 @@ const BY_NAME: &str = "quorate config revert $NS/G/$NAME";
 const BY_REVISION: &str = "quorate config revert --revision $REVISION";
 const BY_ID: &str = "quorate config revert --id $ID";
 const TO_REVISION: &str = "quorate config revert $NS/G/$NAME --to-revision $INITIAL";
+const BY_ROLLOUT: &str = "quorate config revert --rollout-id $ROLLOUT";
 
 /// A completed rollout, and the config of it that the commands name.
 struct Approved {
@@ -63,6 +64,7 @@ impl Approved {
     fn line(&self, spelling: &str) -> String {
         let line = spelling.replace("$NAME", self.data_id);
         let line = line.replace("$REVISION", &self.revision.to_string());
+        let line = line.replace("$ROLLOUT", &self.id.to_string());
         line.replace("$ID", &self.history_id.to_string())
     }
 
@@ -109,6 +111,7 @@ enum Scenario {
     PolicyChange(&'static str),
     MissingWrite(&'static str),
     History,
+    RolloutObstacles,
 }
 
 #[tokio::test]
@@ -145,9 +148,52 @@ async fn revert_needs_no_approval_only_for_exact_undo_of_approved_rollout() {
                 }
             }
             Scenario::History => check_history(&case, &app_reader).await,
+            Scenario::RolloutObstacles => check_rollout_obstacles(&case).await,
         }
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "upgrade: needs release 0.7.0"]
+async fn dry_run_of_rollout_revert_writes_nothing_on_earlier_release() {
+    let site = Site::start_earlier_release().await;
+    let case = site.case().await;
+    ok(&case.admin.publish_policy(POLICY).await);
+    let line = Approved::update(&case).await.line(BY_ROLLOUT);
+    case.dry_run(&site.developer, &line).await.assert_succeeds().assert_prints("restore");
+    case.assert_contents(INITIAL, case.run(&site.developer, &line).await.assert_succeeds()).await;
+    case.assert_rejected(&site.developer, &line, &["cannot revert rollout"]).await;
+}
+
+/// The dry run fails for the same reason as the command, also if only the write would meet it.
+async fn check_rollout_obstacles(case: &Case<'_>) {
+    let user = &case.site.developer;
+    let approved = Approved::update(case).await;
+    let line = approved.line(BY_ROLLOUT);
+    case.assert_rejected(&case.site.reviewer, &line, &[NO_WRITE]).await;
+    case.assert_rejected(user, &format!("{line} -g OTHER"), &["omit -g"]).await;
+    let request = json!({"changes": [case.change(APP, NEW)], "strategy": held_strategy()});
+    let held = case.admin.request(&request).await;
+    case.dry_run(user, &line).await.assert_succeeds();
+    ok(&case.admin.with_token(&case.site.reviewer).act(held, "approve").await);
+    case.admin.wait_for_state(held, "paused").await;
+    case.assert_rejected(user, &line, &[LOCKED]).await;
+    case.abort_held_rollouts().await;
+    publish_in_emergency(case, "pool: 3\n").await;
+    case.assert_rejected(user, &line, &["/G/app.yaml has changed since"]).await;
+    let delete = "quorate config delete $NS/G/app.yaml --emergency INC-1";
+    case.run(&case.site.admin, delete).await.assert_succeeds();
+    case.assert_rejected(user, &line, &["/G/app.yaml has changed since"]).await;
+
+    let pending = case.admin.request(&json!({"changes": [case.change(ACL, APPROVED)]})).await;
+    let abort = format!("quorate rollout abort {pending} --server {}", case.site.url());
+    let line = format!("quorate config revert --rollout-id {pending} --server $QUORATE_SERVER");
+    case.assert_rejected(user, &line, &[&abort]).await;
+    let response =
+        case.admin.post(&format!("rollouts/{pending}/abort"), &json!({"dryRun": true})).await;
+    assert_error(&response, 400, "invalid_request", "applies only to a revert");
+    assert_eq!(case.admin.rollout(pending).await["state"], "pending");
 }
 
 fn scenarios() -> Vec<Scenario> {
@@ -174,6 +220,8 @@ fn scenarios() -> Vec<Scenario> {
         Scenario::PolicyChange("quorate config revert $NS/QUORATE/policy.json"),
         Scenario::PolicyChange(BY_REVISION),
         Scenario::History,
+        Scenario::UndoneDuringFreeze(BY_ROLLOUT),
+        Scenario::RolloutObstacles,
     ]);
     scenarios
 }

@@ -302,7 +302,10 @@ fn revert_obstacle(state: &State, stored: &StoredRollout, date: u64) -> Option<S
     let age_ms = date.saturating_sub(rollout.ended.unwrap_or_default());
     let has_changed = |(key, change): &(&GroupKey, &PlannedChange)| {
         let published = stored.published_revision(change);
-        state.config(key).is_some_and(|entry| Some(entry.modify_revision()) != published)
+        match state.config(key) {
+            Some(entry) => Some(entry.modify_revision()) != published,
+            None => change.operation == PlannedOperation::Update,
+        }
     };
     let keys = rollout.keys();
     if rollout.reverted.is_some() {

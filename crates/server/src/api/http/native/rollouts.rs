@@ -11,6 +11,7 @@ use quorate_core::time::Revision;
 use serde::Serialize;
 use serde_json::json;
 
+use self::request::ParsedAction;
 use crate::api::http::nacos::config::publish_options::is_dry_run;
 use crate::api::http::native::changes::change_failed;
 use crate::api::http::native::pipeline::reply::{
@@ -28,7 +29,6 @@ use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::operation::page_timer::PageTimer;
-use crate::domain::operation::propose::WriteMode;
 use crate::domain::rollout::actions::{ActionContext, RolloutAction, take_action};
 use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
@@ -99,7 +99,7 @@ fn reject_dry_run(parts: &Parts) -> Result<(), RolloutError> {
     if is_dry_run(&query) != Ok(false) || request::flag(&query, "dryRun")? {
         return Err(RolloutError::invalid(
             "dryRun",
-            "is supported only in the body of POST /rollouts",
+            "is supported only in the body of POST /rollouts and of a revert",
         ));
     }
     Ok(())
@@ -187,13 +187,14 @@ async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult<Jso
     reject_dry_run(&request.parts)?;
     let id = parse_id(&request.parts)?;
     let ip = request.author_address();
-    let action = request::action(id, action, request.body(), request.caller(), ip)?;
+    let ParsedAction { action, mode } =
+        request::action(id, action, request.body(), request.caller(), ip)?;
     let warnings = if action.action == RolloutAction::Approve {
         affected::by_rollout(&app.node, request.caller(), id)
     } else {
         Vec::new()
     };
-    take_action(&app.node, &app.rollouts, &action, WriteMode::Commit, app.deadline()).await?;
+    take_action(&app.node, &app.rollouts, &action, mode, app.deadline()).await?;
     let response = written(request, StatusCode::OK, id, warnings).await?;
     Ok(response.audited(AuditSubject::from_body(&request.client, request.body())))
 }

@@ -21,6 +21,7 @@ use crate::codec::time::rfc3339_ms;
 use crate::domain::config::atomic_changes::MAX_PARTS;
 use crate::domain::config::{check_author, read_note};
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::propose::WriteMode;
 use crate::domain::policy::strategy::timing::RolloutTiming;
 use crate::domain::policy::strategy::{InvalidStrategy, Strategy};
 use crate::domain::rollout::actions::{ActionRequest, RolloutAction};
@@ -82,6 +83,9 @@ pub(super) struct RolloutActionBody {
     /// start.
     #[serde(default, rename = "skipSteps")]
     skips_steps: bool,
+    /// Only for a revert: make every check, write nothing, and return the rollout as it is.
+    #[serde(default, rename = "dryRun")]
+    is_dry_run: bool,
     /// One line without control characters.
     #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     reason: Option<String>,
@@ -109,6 +113,12 @@ fn author(
     Ok(source)
 }
 
+/// A valid request for an action.
+pub(super) struct ParsedAction<'a> {
+    pub(super) action: ActionRequest<'a>,
+    pub(super) mode: WriteMode,
+}
+
 /// Parses the optional body of an action.
 pub(super) fn action<'a>(
     id: u64,
@@ -116,16 +126,17 @@ pub(super) fn action<'a>(
     bytes: &[u8],
     caller: &'a Caller,
     ip: String,
-) -> Result<ActionRequest<'a>, RolloutError> {
+) -> Result<ParsedAction<'a>, RolloutError> {
     let body: Option<RolloutActionBody> =
         if bytes.trim_ascii().is_empty() { None } else { parse_json(bytes)? };
-    let RolloutActionBody { skips_steps, reason, user } = body.unwrap_or_default();
-    Ok(ActionRequest {
-        id,
-        action,
-        caller,
-        source: author(caller, ip, reason.as_deref(), user)?,
-        skips_steps,
+    let RolloutActionBody { skips_steps, is_dry_run, reason, user } = body.unwrap_or_default();
+    if is_dry_run && action != RolloutAction::Revert {
+        return Err(RolloutError::invalid("dryRun", "applies only to a revert"));
+    }
+    let source = author(caller, ip, reason.as_deref(), user)?;
+    Ok(ParsedAction {
+        action: ActionRequest { id, action, caller, source, skips_steps },
+        mode: WriteMode::from_dry_run(is_dry_run),
     })
 }
 

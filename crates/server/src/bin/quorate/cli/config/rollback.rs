@@ -120,6 +120,11 @@ impl RollbackArgs {
         }
         let asks = Question::is_asked(self.yes, self.dry_run);
         if let Some(id) = self.rollout_id {
+            ensure!(
+                ctx.group().is_none(),
+                "--rollout-id undoes the whole rollout, and cannot be limited to a group: omit -g, \
+                 or use --revision"
+            );
             return RolloutRevert { id, is_dry_run: self.dry_run, asks }.perform(ctx).await;
         }
         let plan = RollbackPlan::build(ctx, &self).await?;

@@ -9,8 +9,8 @@
 
 mod older_server;
 pub(in crate::cli) mod plan;
-mod rehearsal;
-mod rejection;
+pub(in crate::cli) mod rehearsal;
+pub(in crate::cli) mod rejection;
 pub(in crate::cli) mod report;
 mod request;
 

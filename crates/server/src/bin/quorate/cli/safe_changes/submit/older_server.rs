@@ -1,7 +1,7 @@
 //! The fallbacks for servers of earlier releases. Such a server reports a field that it does not know
 //! only in its message, so this is the one module of [`submit`](super) that reads messages.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::rollout::RolloutView;
 use quorate::domain::rollout::actions::RolloutAction;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
 use crate::client::ApiResponse;
 use crate::client::change_request::{ConfigChange, NOTES_UNSUPPORTED};
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{ErrorDetails, ServerError, error_status};
+use crate::client::response::{ErrorDetails, Received, ServerError, error_status};
 use crate::terminal::output::print_error;
 
 /// The error for a dry run that the server's route lacks.
@@ -139,4 +139,16 @@ pub(super) async fn may_abort(ctx: &CommandContext, id: u64) -> Result<bool> {
         Err(error) if error_status(&error) == Some(403) => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// Returns a rollout, if the server offers its revert to this user.
+pub(super) async fn check_revert(ctx: &CommandContext, id: u64) -> Result<Received<RolloutView>> {
+    // A linearizable read makes the contacted node catch up first.
+    ctx.server.get_json::<Value>("/quorate/v1/me?consistency=linearizable").await?;
+    let view: Received<RolloutView> = ctx.server.get_json(&format!("{ROLLOUTS_PATH}/{id}")).await?;
+    ensure!(
+        view.actions.contains(&RolloutAction::Revert),
+        "cannot revert rollout {id}; this server is too old to give the reason in a dry run"
+    );
+    Ok(view)
 }

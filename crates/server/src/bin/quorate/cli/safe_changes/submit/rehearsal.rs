@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::slice;
 
 use anyhow::Result;
+use quorate::api::native_types::rollout::RolloutView;
+use serde_json::json;
 
 use super::older_server::{self, NoDryRun};
 use super::plan::PlannedBatch;
@@ -13,9 +15,10 @@ use super::request::BatchRequest;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
 use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::ServerError;
+use crate::client::response::{Received, ServerError, parse_response};
 
 /// The dry runs of one command.
 pub(super) struct Rehearsal<'a> {
@@ -180,6 +183,19 @@ impl Rehearsal<'_> {
                 Some("administer") => self.ctx.emergency.is_none(),
                 Some(_) | None => true,
             }
+    }
+}
+
+/// Returns a rollout, or fails as its revert would. Changes nothing.
+pub(in crate::cli) async fn check_revert(
+    ctx: &CommandContext,
+    id: u64,
+) -> Result<Received<RolloutView>> {
+    let path = format!("{ROLLOUTS_PATH}/{id}/revert");
+    match older_server::post(ctx, &path, json!({"reason": ctx.note, "dryRun": true})).await {
+        Ok(response) => Ok(parse_response(&response)?),
+        Err(error) if error.is::<NoDryRun>() => older_server::check_revert(ctx, id).await,
+        Err(error) => Err(error),
     }
 }
 

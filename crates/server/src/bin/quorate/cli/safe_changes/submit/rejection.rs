@@ -34,6 +34,11 @@ pub(super) fn explain(
     rejection.into()
 }
 
+/// Like [`explain`], for a rollout's revert, which no policy blocks.
+pub(in crate::cli) fn explain_revert(ctx: &CommandContext, error: anyhow::Error) -> anyhow::Error {
+    explain(ctx, error, &RolloutFlags::default(), "")
+}
+
 pub(super) fn add_next_step(
     ctx: &CommandContext,
     error: &mut ServerError,

@@ -231,9 +231,11 @@ async fn preview_changes_nothing_and_needs_an_administrator() {
     assert_eq!(preview, json!({"rollouts": [row], "hidden": 0}));
     assert_eq!(author.rollout(id).await["state"], "pending");
     assert_eq!(author.post("access/preview", &removal).await.status, 403);
-    let other = admin.post("access/preview", &json!({"addUser": {"name": "new"}})).await;
-    assert_error(&other, 400, "invalid_request", "removeUser");
-    assert!(other.text().contains("\"timestamp\""), "the error format of the access routes");
+    for invalid in [json!({"addUser": {"name": "new"}}), json!({"removeUser": "ada"})] {
+        let response = admin.post("access/preview", &invalid).await;
+        assert_error(&response, 400, "invalid_request", "removeUser");
+        assert!(response.text().contains("\"timestamp\""), "the error format of the access routes");
+    }
     let last_admin = json!({"removeUser": {"name": "nacos"}});
     assert_eq!(admin.post("access/preview", &last_admin).await.status, 409);
 

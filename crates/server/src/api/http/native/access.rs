@@ -99,7 +99,11 @@ pub(crate) async fn change(request: NativeRequest) -> NativeResult<Json<AccessOu
 /// Lists the pending rollouts that a withdrawal of access would affect. It changes nothing.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other change has no preview")]
 pub(crate) async fn preview(request: NativeRequest) -> NativeResult<Json<AffectedRollouts>> {
-    let withdrawal = match request.json()? {
+    let invalid = |text: &str| {
+        request.coded_page(StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest, text)
+    };
+    let change = json_body::parse(request.body()).map_err(|error| invalid(&error.to_string()))?;
+    let withdrawal = match change {
         AccessChange::RemoveUser { name } => AccessWithdrawal::RemoveUser(name),
         AccessChange::SetDisabled { name, is_disabled: true } => {
             AccessWithdrawal::DisableUser(name)
@@ -108,10 +112,7 @@ pub(crate) async fn preview(request: NativeRequest) -> NativeResult<Json<Affecte
         AccessChange::Revoke { role, resource, action } => {
             AccessWithdrawal::Revoke { role, permission: Permission { resource, action } }
         }
-        _ => {
-            let code = ApiErrorCode::InvalidRequest;
-            return Err(request.coded_page(StatusCode::BAD_REQUEST, code, NOT_A_WITHDRAWAL));
-        }
+        _ => return Err(invalid(NOT_A_WITHDRAWAL)),
     };
     let affected = withdrawal.affected_rollouts(&request.app.node, request.caller().clone()).await;
     affected.map(|body| ok(&body)).map_err(|error| change_error(&request, error))

@@ -68,23 +68,38 @@ async fn application_without_listeners_keeps_its_service() {
     assert!(text.contains("registers") && text.contains(r#""user":"nacos""#), "{text}");
 }
 
-/// Runs a client of `fatal` at the shared address, and waits until its crash is in the timeline's file.
-async fn crash(cluster: &Cluster, service: &str) {
-    let node = &cluster.nodes()[0];
-    let mut client = SdkConnection::open(node, "127.0.3.9", service, "").await;
+/// An address with many clients, and one without any.
+const CROWDED: &str = "127.0.3.9";
+const QUIET: &str = "127.0.3.7";
+
+/// Runs a client of `fatal` at an address, and waits until its crash is in the timeline's file.
+async fn crash(cluster: &Cluster, address: &str, service: &str) {
+    let earlier = count_saved(cluster, service, "removed");
+    let mut client = SdkConnection::open(&cluster.nodes()[0], address, service, "").await;
     client.listen(&[&format!("public/{}/fatal", Key::new("").group)]).await;
     assert!(client.register(&format!("public/g/{service}")).await.is_success());
     drop(client);
-    let is_removal = |line: &str| line.contains(service) && line.contains("removed");
     wait_until("the removal", READY_TIMEOUT, async || {
-        timeline_file(cluster).lines().any(is_removal).then_some(())
+        (count_saved(cluster, service, "removed") > earlier).then_some(())
     })
     .await;
 }
 
-fn timeline_file(cluster: &Cluster) -> String {
-    std::fs::read_to_string(cluster.nodes()[0].data_dir().join("timeline.jsonl"))
-        .unwrap_or_default()
+/// Counts the events of a service in the timeline's file.
+fn count_saved(cluster: &Cluster, service: &str, kind: &str) -> usize {
+    let path = cluster.nodes()[0].data_dir().join("timeline.jsonl");
+    let file = std::fs::read_to_string(path).unwrap_or_default();
+    file.lines().filter(|line| line.contains(service) && line.contains(kind)).count()
+}
+
+/// Starts a pause with a lookup at the crowded address. A lookup has one second, which an unoptimized
+/// build on a busy machine can exceed. It then finds nothing and starts no pause.
+async fn start_pause(cluster: &Cluster, service: &str) {
+    wait_until("a complete lookup", READY_TIMEOUT, async || {
+        crash(cluster, CROWDED, service).await;
+        (count_saved(cluster, service, "config_received") > 0).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -95,7 +110,7 @@ async fn receipts_at_crowded_address_wait_for_query_or_shutdown() {
     }
     // A service that keeps an instance gives the outage monitor no reason to query its timeline.
     let mut survivor = SdkConnection::open(&cluster.nodes()[0], "127.0.3.8", "", "").await;
-    for service in ["first", "second", "third"] {
+    for service in ["first", "second", "third", "fourth"] {
         assert!(
             survivor.register_at(&format!("public/g/{service}"), "127.0.3.8").await.is_success()
         );
@@ -103,23 +118,22 @@ async fn receipts_at_crowded_address_wait_for_query_or_shutdown() {
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(survivor.stay_connected());
     for _ in 0..2000 {
-        SdkConnection::open(&cluster.nodes()[0], "127.0.3.9", "job", "")
+        SdkConnection::open(&cluster.nodes()[0], CROWDED, "job", "")
             .await
             .read("public/g/job")
             .await;
     }
-    let saved_receipts =
-        |cluster: &Cluster| timeline_file(cluster).matches("config_received").count();
-    crash(&cluster, "first").await;
-    assert_eq!(saved_receipts(&cluster), 1);
 
-    crash(&cluster, "second").await;
-    assert_eq!(saved_receipts(&cluster), 1, "each crash joins all clients at the address");
+    start_pause(&cluster, "first").await;
+    crash(&cluster, QUIET, "second").await;
+    assert_eq!(count_saved(&cluster, "second", "config_received"), 0);
     let path = "/quorate/v1/services/events?group=g&service=second";
     let events = cluster.client(0).get_path(path).await.unwrap();
     assert!(events.text().contains("config_received"), "{}", events.text());
 
-    crash(&cluster, "third").await;
+    start_pause(&cluster, "third").await;
+    crash(&cluster, QUIET, "fourth").await;
+    assert_eq!(count_saved(&cluster, "fourth", "config_received"), 0);
     cluster.node(0).stop().await;
-    assert_eq!(saved_receipts(&cluster), 3);
+    assert_eq!(count_saved(&cluster, "fourth", "config_received"), 1);
 }

@@ -231,6 +231,16 @@ impl WatchIndex {
         self.may_be_behind.load(Ordering::SeqCst) && client != ClientMd5::Empty
     }
 
+    /// Returns whether to refuse the read with which a client follows a notification. Another node may
+    /// have sent that, unless this one has reported a change to `listener`, or the listener holds nothing.
+    #[must_use]
+    pub fn defers_refresh(&self, listener: Option<&ListenerId>) -> bool {
+        let md5 = |id: &ListenerId| {
+            self.shard(id.0 >> LISTENER_BITS).lock().md5(id.0 & ((1 << LISTENER_BITS) - 1))
+        };
+        self.may_be_behind() && matches!(listener.and_then(md5), None | Some(ClientMd5::Digest(_)))
+    }
+
     /// Registers a waiter for a key, with the client's MD5 and a tag that is returned on wakeup.
     /// Compare the MD5 with the store after this call, not before, or a change could be missed.
     /// Returns `None` if the key's shard is full (16 million listeners or one million keys in one

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::peer_links::{Cut, PeerLinks, roles};
 use crate::harness::{
@@ -125,6 +125,44 @@ async fn isolated_node_reports_only_empty_md5_to_grpc_listener() {
     assert_eq!(next_change(&keys[..4]).await, json!(["outdated"]));
     publish(cluster.client(stale), &[("updated", "old")]).await;
     assert_eq!(next_change(&keys[..3]).await, json!(["updated"]));
+}
+
+/// Reads a config as the Java SDK does for a listener. Returns the content or the error code.
+async fn refresh(client: &mut GrpcClient, name: &str) -> Result<Value> {
+    let body = json!({"dataId": name, "group": Key::new(name).group});
+    let response = client.request_with("ConfigQueryRequest", &[("notify", "true")], &body).await?;
+    anyhow::ensure!(response.kind == "ConfigQueryResponse", "the connection is closing");
+    Ok(response.body[if response.is_success() { "content" } else { "errorCode" }].clone())
+}
+
+/// A client that another node has notified moves here before it reads the change.
+#[tokio::test]
+#[ignore = "faults: waits for a node to become stale"]
+async fn isolated_node_refuses_refresh_that_another_node_prompted() {
+    let (cluster, links) = PeerLinks::start(3, &Options::default().stable_leader()).await;
+    let (stale, entries) = diverge(&cluster, &links).await;
+    let keys: Vec<_> =
+        entries.iter().map(|it| (&it.0, it.1.as_deref().unwrap_or_default())).collect();
+    let results = reconnecting(&cluster, stale, async |mut client| {
+        let mut results = json!({});
+        results["before listen"] = refresh(&mut client, "updated").await?;
+        results["missing"] = refresh(&mut client, "created").await?;
+        client.listen(&keys).await?;
+        results["after listen"] = refresh(&mut client, "updated").await?;
+        results["holds nothing"] = refresh(&mut client, "empty").await?;
+        results["plain read"] = client.query(&Key::new("updated")).await?.into();
+        Ok(results)
+    })
+    .await;
+    let expected = json!({"before listen": 500, "missing": 500, "after listen": 500,
+        "holds nothing": "x", "plain read": "old"});
+    assert_eq!(results, expected);
+
+    heal(&cluster, &links);
+    wait_until_eq(json!("new"), || {
+        reconnecting(&cluster, stale, async |mut client| refresh(&mut client, "updated").await)
+    })
+    .await;
 }
 
 #[tokio::test]

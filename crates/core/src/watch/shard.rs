@@ -220,6 +220,11 @@ impl Shard {
         }
     }
 
+    /// Returns a listener's MD5.
+    pub(super) fn md5(&self, id: u32) -> Option<ClientMd5> {
+        self.listeners.get(id).map(|listener| listener.md5())
+    }
+
     /// Removes a listener, and the key's entry if it was the last one.
     pub(super) fn unlisten(&mut self, hasher: &KeyHasher, id: u32) {
         let Some(removed) = self.listeners.remove(id) else { return };

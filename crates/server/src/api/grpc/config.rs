@@ -103,6 +103,15 @@ impl ConfigQuery {
         Ok(Self { key, tag, local_md5, listener_tag: sent_key.listener_tag() })
     }
 
+    /// Returns the refusal of a listener's refresh, if this node's version may be older than the
+    /// listener's. An SDK that changes nodes after a notification sends that read to the new node. After
+    /// an error, it keeps its version and listens again.
+    pub(super) fn refuse_refresh(&self, connection: &Connection) -> Option<HandlerOutput> {
+        const MESSAGE: &str = "this node may be behind the cluster; listen for the change again";
+        let is_deferred = self.key.as_ref().is_ok_and(|key| connection.defers_refresh(key));
+        is_deferred.then(|| empty_output(Err(GrpcError::new(FAILED, MESSAGE))))
+    }
+
     /// Returns the version of the config that the connection's client should receive.
     pub(super) fn find(
         &self,

@@ -436,6 +436,11 @@ impl Connection {
         }
     }
 
+    pub(super) fn defers_refresh(&self, key: &GroupKey) -> bool {
+        let watches = self.watches.lock();
+        self.node.watch_index().defers_refresh(watches.as_ref().and_then(|it| it.get(key)))
+    }
+
     pub(super) fn is_listening(&self, key: &GroupKey) -> bool {
         self.watches.lock().as_ref().is_some_and(|watches| watches.contains_key(key))
     }

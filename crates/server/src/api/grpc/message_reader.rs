@@ -15,6 +15,8 @@ use crate::platform::memory_budget::{Budget, BudgetPermit};
 const MAX_MESSAGE: usize = 10 * 1024 * 1024;
 /// The keys in a payload's `metadata.headers` map that carry credentials.
 pub(super) const CREDENTIALS: [&str; 4] = ["Authorization", "accessToken", "username", "password"];
+/// The header with which the Java SDK marks a config read for a listener.
+pub(super) const NOTIFY: &str = "notify";
 /// Size in bytes up to which a message is accepted even if the memory budget for requests is
 /// exhausted.
 const SMALL: usize = 1024;
@@ -123,10 +125,11 @@ impl MessageReader {
             }
         }
         let mut payload = Payload::decode(message).map_err(malformed)?;
-        // Keep only the credential headers. The others are unused, and in a map they take many
-        // times their wire size.
+        // Drop the unused headers, which in a map take many times their wire size.
         if let Some(metadata) = &mut payload.metadata {
-            metadata.headers.retain(|name, _| CREDENTIALS.contains(&name.as_str()));
+            metadata
+                .headers
+                .retain(|name, _| name == NOTIFY || CREDENTIALS.contains(&name.as_str()));
         }
         Ok(Some(payload))
     }

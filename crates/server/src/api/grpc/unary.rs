@@ -12,6 +12,7 @@ use super::config::{self, ConfigQuery};
 use super::connection::Connection;
 use super::handler_context::{HandlerOutput, RequestContext};
 use super::http2::Message;
+use super::message_reader::NOTIFY;
 use super::outbox::topic::Module;
 use super::overload::{OVER_THRESHOLD, RejectionFormat, THROTTLE, naming_rejection};
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
@@ -265,7 +266,7 @@ pub(super) async fn handle_unary(
             if is_counted && let Err(rejection) = identify(context, kind, &fields) {
                 return rejection.error_response();
             }
-            handle(context, kind, fields).await
+            handle(context, kind, &metadata.headers, fields).await
         }
         Err(_) if kind.required_access().is_ai() => {
             let error = GrpcError::new(400, "the request is not a valid JSON object");
@@ -377,7 +378,12 @@ async fn serialize_response(
     }
 }
 
-async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFields) -> Message {
+async fn handle(
+    context: RequestContext<'_>,
+    kind: RequestKind,
+    headers: &BTreeMap<String, String>,
+    fields: JsonFields,
+) -> Message {
     let RequestContext { server, connection, caller } = context;
     // Box the handlers that wait, so that the future stays small for the majority that do not.
     let output = match kind {
@@ -386,6 +392,11 @@ async fn handle(context: RequestContext<'_>, kind: RequestKind, fields: JsonFiel
         }
         RequestKind::ConfigQuery => match ConfigQuery::read(caller, &fields) {
             Ok(query) => {
+                let is_refresh = headers.get(NOTIFY).is_some_and(|it| it == "true");
+                if is_refresh && let Some(refusal) = query.refuse_refresh(connection) {
+                    let permit = BudgetPermit::default();
+                    return Box::pin(serialize_response(server, kind, Ok(refusal), permit)).await;
+                }
                 let found = query.find(&server.app.node, connection);
                 let bytes = found.as_ref().map_or(0, |seen| query.content_bytes(seen));
                 if bytes > COUNTED_BYTES {

@@ -128,6 +128,29 @@ fn dispatch_notifies_only_listeners_with_different_md5() {
     assert_eq!((index.watched_keys(), index.listeners()), (0, 0));
 }
 
+#[test]
+fn refresh_is_served_to_listener_notified_before_node_fell_behind() {
+    let (index, queue) = index_and_queue();
+    let old = ClientMd5::Digest(md5("old"));
+    let notified = index.listen(key(1), old, 0, waiter(1)).expect("has capacity");
+    let not_notified = index.listen(key(2), old, 0, waiter(2)).expect("has capacity");
+    let empty = index.listen(key(2), ClientMd5::Empty, 0, waiter(3)).expect("has capacity");
+    queue.queue(&key(1), Instant::now());
+    assert_eq!(dispatch(&queue, |_| Some(md5("new"))), [(1, 0)]);
+    let listeners = [Some(&notified), Some(&not_notified), Some(&empty), None];
+    let refused = || listeners.map(|listener| index.defers_refresh(listener));
+    assert_eq!(refused(), [false; 4]);
+
+    index.set_may_be_behind(true);
+    assert_eq!(refused(), [false, true, false, true]);
+    // The SDK repeats a read whose response it did not receive.
+    index.record_fetch(&notified, Some(md5("new")));
+    assert_eq!(refused(), [false, true, false, true]);
+
+    index.set_may_be_behind(false);
+    assert_eq!(refused(), [false; 4]);
+}
+
 #[tokio::test]
 async fn flush_waits_for_all_notifications() {
     let (index, queue) = index_and_queue();

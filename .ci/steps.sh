@@ -21,6 +21,10 @@ step_workflows() { need actionlint && actionlint .github/workflows/*.yml; }
 step runner 5m
 step_runner() { .ci/test-runner; }
 
+# A change of the product can outdate the patch, which otherwise only the slow `mutants` step reads.
+step mutants-patch 5m
+step_mutants_patch() { git apply --check tests/simulation/mutants.patch; }
+
 step lint 30m
 step_lint() {
   need clippy &&

@@ -98,6 +98,11 @@ impl SyncRoutes {
         Ok(())
     }
 
+    /// Returns whether a peer has responded, and no request to it has failed since.
+    pub(super) fn is_working(&self, to: NodeId) -> bool {
+        self.working.lock().contains_key(&to)
+    }
+
     /// Discards the route to a peer, after a request failed or the peer left the cluster.
     pub(super) fn forget(&self, to: NodeId) {
         self.working.lock().remove(&to);

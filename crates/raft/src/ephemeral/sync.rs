@@ -54,6 +54,9 @@ const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 /// Time for which a node with a leader waits for its peers' instances at startup, and then again for
 /// the instances in their cache files.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// Replaces both waits while a peer responds but has not yet delivered its instances. Over a slow
+/// link that takes longer, because each of the peer's orphaned record sets costs a round trip.
+const INITIAL_TRANSFER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time after startup at which a node that has not synced with its peers serves its cached
 /// instances.
 const CACHE_FALLBACK_DELAY: Duration = Duration::from_secs(10);
@@ -221,7 +224,11 @@ impl InstanceSync {
             ready_since = if is_ready { ready_since.or(Some(now)) } else { None };
             // Require this node in the member list, which is empty just after startup.
             let has_all = all.contains(&self.peers.id) && registry.is_synced_with(&all);
-            let has_waited = |timeout| ready_since.is_some_and(|since| now >= since + timeout);
+            let is_receiving = all.iter().any(|id| self.is_receiving_from(*id));
+            let has_waited = |timeout| {
+                let timeout = if is_receiving { INITIAL_TRANSFER_TIMEOUT } else { timeout };
+                ready_since.is_some_and(|since| now >= since + timeout)
+            };
             let has_tried = has_all || has_waited(INITIAL_SYNC_TIMEOUT);
             if has_tried || now >= started + CACHE_FALLBACK_DELAY {
                 self.settle().await;
@@ -230,6 +237,11 @@ impl InstanceSync {
                 has_tried && self.has_peer_caches() || has_waited(2 * INITIAL_SYNC_TIMEOUT);
             self.is_synced.store(is_synced, Ordering::Relaxed);
         }
+    }
+
+    /// Returns whether a peer responds, but this node still lacks some of that peer's instances.
+    fn is_receiving_from(&self, id: NodeId) -> bool {
+        self.routes.is_working(id) && !self.registry.is_synced_with(&[id])
     }
 
     /// Returns whether this node has what each reachable peer has loaded from its cache file. That

@@ -7,6 +7,7 @@ mod long_faults;
 pub(crate) mod members;
 pub(crate) mod outages;
 mod outdated_copy;
+mod slow_start;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -147,6 +148,7 @@ async fn inject(world: Arc<World>, fault: Fault, mut random: Random) {
         Fault::BrokenLink => long_faults::broken_link(&world, random).await,
         Fault::StaleNode => long_faults::stale_node(&world, index, random).await,
         Fault::NoQuorum => long_faults::no_quorum(&world, index).await,
+        Fault::SlowStart => slow_start::run(&world).await,
         Fault::FullLeader => full_leader(&world).await,
         Fault::Overruled => install_conflicting_snapshot(&world, random).await,
         Fault::PausedOutage => paused_outage(&world, index, random).await,

@@ -72,6 +72,8 @@ pub(crate) enum Fault {
     StaleNode,
     /// No node reaches another for minutes.
     NoQuorum,
+    /// A node restarts after a crash loop: once over slow links, and once with an unreachable peer.
+    SlowStart,
 }
 
 /// Faults that random seeds choose from.
@@ -103,7 +105,7 @@ pub(crate) const FIRST_CHURN_SEED: u64 = 1 << 32;
 pub(crate) const FIRST_ROLLOUT_SEED: u64 = 7 << 33;
 /// Seed ranges that are reserved for specific faults. Each entry is the first seed of a range and
 /// the only faults that its runs inject.
-const DEDICATED_SEEDS: [(u64, &[Fault]); 12] = [
+const DEDICATED_SEEDS: [(u64, &[Fault]); 13] = [
     (1 << 33, &[Fault::HalfNamed]),
     (2 << 33, &[Fault::FullLeader]),
     (3 << 33, &[Fault::Overruled]),
@@ -118,6 +120,7 @@ const DEDICATED_SEEDS: [(u64, &[Fault]); 12] = [
     (54_000_000_000, &[Fault::StaleNode]),
     (55_000_000_000, &[Fault::NoQuorum]),
     (56_000_000_000, &[Fault::OutdatedLeader]),
+    (57_000_000_000, &[Fault::SlowStart]),
     (
         FIRST_ROLLOUT_SEED,
         &[

@@ -71,6 +71,12 @@ fn instances_stay_listed_while_no_node_has_quorum() {
 }
 
 #[test]
+#[ignore = "seeds: runs three seeds"]
+fn starting_node_waits_only_for_instances_of_responding_peers() {
+    check(dedicated_seeds(Fault::SlowStart), false);
+}
+
+#[test]
 #[ignore = "simulation: runs additional seeds with log damage and long faults"]
 fn damage_and_long_faults_are_survived_for_extended_seeds() {
     use Fault::{BrokenLink, LostEntries, NoQuorum, OutdatedLeader, StaleNode};

@@ -13,7 +13,7 @@ use crate::world::World;
 
 /// Time allowed for a registration to be replicated and persisted on all nodes, even if they
 /// restart or are unreachable in turn. It is longer than a random fault lasts.
-const PROPAGATION_TIME: Duration = Duration::from_secs(15);
+pub(crate) const PROPAGATION_TIME: Duration = Duration::from_secs(15);
 /// Time limit, after the last fault, for the instances of lost connections to expire.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(70);
 

@@ -1,6 +1,7 @@
 //! Tests of the node that serves a client: during faults, after a restart, and after rebalancing.
 
 mod application;
+mod instance_transfer;
 mod listener_order;
 mod listener_repair;
 mod outage_grace;

@@ -11,7 +11,7 @@ mod previous_connection;
 mod prometheus_sd;
 mod pushes;
 mod rate_limits;
-mod service_discovery;
+pub(crate) mod service_discovery;
 mod shared_source_port;
 mod timeline;
 mod udp_push;

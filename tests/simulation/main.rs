@@ -14,6 +14,7 @@ mod environment;
 mod full_restart;
 mod history;
 mod host;
+mod instance_transfer;
 mod instances;
 mod invariant;
 mod listener;

@@ -26,6 +26,7 @@ test_for() {
     no-relay) echo instances_stay_listed_while_one_link_is_broken ;;
     previous-connection-ignored) echo deregistration_after_move_removes_instance ;;
     rejection-is-final) echo go_client_registers_again_after_rejection ;;
+    retry-is-progress) echo retries_without_progress_end_wait_with_alarm ;;
     silent-peer-awaited | transfer-not-awaited) echo starting_node_waits_only_for_instances_of_responding_peers ;;
     truncation-not-synced) echo log_truncation_survives_power_loss_after_snapshot_install ;;
     *) echo "$RANDOM_SEEDS" ;;

@@ -45,11 +45,19 @@ pub(crate) struct Link {
     pub(crate) loss_per_mille: u64,
     /// Calls or frames per thousand that are duplicated.
     pub(crate) duplicate_per_mille: u64,
+    /// The bandwidth of each call.
+    pub(crate) bytes_per_second: Option<u32>,
 }
 
 impl Default for Link {
     fn default() -> Self {
-        Self { blocks: 0, millis: (1, 4), loss_per_mille: 0, duplicate_per_mille: 0 }
+        Self {
+            blocks: 0,
+            millis: (1, 4),
+            loss_per_mille: 0,
+            duplicate_per_mille: 0,
+            bytes_per_second: None,
+        }
     }
 }
 
@@ -416,9 +424,13 @@ impl Call {
 async fn send_body(wire: Call, from: usize, to: usize, body: Body, out: mpsc::Sender<TimedPart>) {
     let mut parts = Part::read(body);
     while let Some(part) = parts.next().await {
-        let at = Instant::now() + wire.world.network.delay(from, to);
-        if out.send((at, part)).await.is_err() {
-            return;
+        let rate = wire.world.network.link(from, to).bytes_per_second;
+        for part in part.paced(rate) {
+            let part = part.await;
+            let at = Instant::now() + wire.world.network.delay(from, to);
+            if out.send((at, part)).await.is_err() {
+                return;
+            }
         }
     }
 }

@@ -2,15 +2,20 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Frame;
 use tokio::sync::mpsc;
+use tokio::time::sleep;
 use tokio_util::sync::DropGuard;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::StdError;
+
+/// The default maximum size of an HTTP/2 frame.
+const FRAME_BYTES: usize = 16 << 10;
 
 /// A frame, an error or the end of a body.
 #[derive(Debug)]
@@ -37,6 +42,23 @@ impl Part {
             Self::Frame(frame) => frame.data_ref(),
             Self::Failed(_) | Self::End => None,
         }
+    }
+
+    /// Splits the data into HTTP/2 frames, each of which takes its time at this bandwidth.
+    pub(crate) fn paced(self, bytes_per_second: Option<u32>) -> Vec<impl Future<Output = Self>> {
+        let parts = match self.data().zip(bytes_per_second) {
+            None => vec![self],
+            Some((data, _)) => {
+                data.chunks(FRAME_BYTES).map(|it| Self::from_data(data.slice_ref(it))).collect()
+            }
+        };
+        let send = |part: Self| async move {
+            if let Some((data, rate)) = part.data().zip(bytes_per_second) {
+                sleep(Duration::from_secs(data.len() as u64) / rate).await;
+            }
+            part
+        };
+        parts.into_iter().map(send).collect()
     }
 
     pub(crate) const fn is_end(&self) -> bool {

@@ -97,6 +97,9 @@ pub enum ReadError {
         /// The time that the caller waited.
         waited: Duration,
     },
+    /// This node's instance lists are incomplete: use another node, or retry.
+    #[error("this node is still receiving the instances of the other nodes")]
+    IncompleteLists,
     /// This node is stopping.
     #[error("node is stopping")]
     Stopped,

@@ -366,11 +366,6 @@ impl Node {
         );
     }
 
-    /// Waits until this node has synced the other nodes' instances, or until the deadline.
-    pub async fn wait_for_instance_sync(&self, deadline: Instant) {
-        self.inner.instances.initial_sync(deadline).await;
-    }
-
     /// Writes the ephemeral instance cache file. Called at shutdown, before the clients disconnect.
     pub async fn save_instances(&self) {
         self.inner.instances.save().await;

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::harness::{Cluster, Options, READY_TIMEOUT, Role, free_addresses, wait_until};
 
@@ -35,6 +35,14 @@ struct Latency {
     step: Duration,
 }
 
+/// The limits on the responses of a node, for each connection.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct ResponseLimits {
+    pub(super) bytes_per_second: Option<u32>,
+    /// The connection is closed after this many bytes.
+    pub(super) max_bytes: Option<usize>,
+}
+
 #[derive(Clone)]
 struct Link {
     node: usize,
@@ -42,6 +50,7 @@ struct Link {
     cut: watch::Receiver<Cut>,
     remaining_bytes: Arc<AtomicI64>,
     latency: Arc<OnceLock<Latency>>,
+    responses: watch::Sender<ResponseLimits>,
 }
 
 impl Link {
@@ -85,11 +94,27 @@ impl Link {
             }
             Ok(())
         };
+        let respond = async {
+            let mut buffer = vec![0; 16 << 10];
+            let mut sent = 0;
+            while let length @ 1.. = from_node.read(&mut buffer).await? {
+                let limits = *self.responses.borrow();
+                if let Some(rate) = limits.bytes_per_second {
+                    sleep(Duration::from_secs(length.try_into()?) / rate).await;
+                }
+                if let Some(max_bytes) = limits.max_bytes {
+                    sent += length;
+                    anyhow::ensure!(sent <= max_bytes, "the connection has reached its limit");
+                }
+                to_peer.write_all(&buffer[..length]).await?;
+            }
+            Ok(())
+        };
         let inbound = async { tokio::try_join!(receive, deliver).map(drop) };
         let mut copy = pin!(async {
             tokio::select! {
                 result = inbound => result,
-                _ = tokio::io::copy(&mut from_node, &mut to_peer) => Ok(()),
+                result = respond => result,
             }
         });
         loop {
@@ -141,7 +166,9 @@ impl PeerLinks {
             let target = cluster.nodes()[node].peer_address();
             let remaining_bytes = Arc::new(AtomicI64::new(i64::MAX));
             let latency = Arc::default();
-            let link = Link { node, target, cut: cut.subscribe(), remaining_bytes, latency };
+            let responses = watch::Sender::default();
+            let link =
+                Link { node, target, cut: cut.subscribe(), remaining_bytes, latency, responses };
             proxies.spawn(link.clone().serve(TcpListener::bind(address).await.unwrap()));
             links.push(link);
             cluster.node(node).set_flag("--advertise", address);
@@ -167,6 +194,11 @@ impl PeerLinks {
     pub(super) fn delay_gradually(&self, node: usize, marker: &'static str, delay: Duration) {
         let step = Duration::from_millis(500);
         assert!(self.links[node].latency.set(Latency { marker, delay, step }).is_ok());
+    }
+
+    /// Limits the responses of a node. The data waits in the sockets' buffers, as on a real link.
+    pub(super) fn limit_responses(&self, node: usize, limits: ResponseLimits) {
+        self.links[node].responses.send_replace(limits);
     }
 
     /// Cuts the connections to a node after it has received this many more bytes.

@@ -21,14 +21,14 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(6);
 pub(super) const NONE: [u64; 0] = [];
 
 /// A gRPC naming client.
-pub(super) struct NamingClient(pub(super) GrpcClient);
+pub(crate) struct NamingClient(pub(crate) GrpcClient);
 
 impl NamingClient {
-    pub(super) async fn connect(cluster: &Cluster, node: usize) -> Self {
+    pub(crate) async fn connect(cluster: &Cluster, node: usize) -> Self {
         Self(GrpcClient::set_up(cluster.nodes()[node].grpc()).await.expect("a connection"))
     }
 
-    pub(super) async fn register(&mut self, service: &str, port: u16) {
+    pub(crate) async fn register(&mut self, service: &str, port: u16) {
         let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": service,
             "type": "registerInstance", "instance": {"ip": "10.0.0.1", "port": port}});
         let response = self.0.request("InstanceRequest", &body).await.unwrap();
@@ -43,7 +43,7 @@ impl NamingClient {
 
     /// Subscribes, and returns the ports in the response. Asserts that the same list is also
     /// pushed, because a client that reconnects ignores the response.
-    pub(super) async fn subscribe(&mut self, service: &str) -> Vec<u64> {
+    pub(crate) async fn subscribe(&mut self, service: &str) -> Vec<u64> {
         let body = json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": service,
             "subscribe": true, "clusters": ""});
         let response = self.0.request("SubscribeServiceRequest", &body).await.unwrap();
@@ -62,7 +62,7 @@ impl NamingClient {
     }
 
     /// Polls until the service has exactly these ports.
-    pub(super) async fn wait_for_ports(&mut self, service: &str, want: &[u64]) {
+    pub(crate) async fn wait_for_ports(&mut self, service: &str, want: &[u64]) {
         let started = Instant::now();
         while self.ports(service).await.unwrap() != want {
             assert!(started.elapsed() < NOTIFY_TIMEOUT, "{service} never has {want:?}");
@@ -71,7 +71,7 @@ impl NamingClient {
     }
 
     /// Receives pushes until one has exactly these ports. No earlier push may be empty.
-    pub(super) async fn wait_for_push(&mut self, want: &[u64]) {
+    pub(crate) async fn wait_for_push(&mut self, want: &[u64]) {
         let push = async {
             loop {
                 let push = self.0.next_push(NOTIFY).await.expect("a push");
@@ -86,7 +86,7 @@ impl NamingClient {
     }
 }
 
-pub(super) fn ports(body: &Value) -> Vec<u64> {
+pub(crate) fn ports(body: &Value) -> Vec<u64> {
     let hosts = body["serviceInfo"]["hosts"].as_array().expect("hosts");
     hosts.iter().map(|host| host["port"].as_u64().expect("a port")).collect()
 }

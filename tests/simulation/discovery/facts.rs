@@ -136,7 +136,8 @@ impl Facts {
             facts.is_leaving = network.is_leaving(index);
             facts.is_stale = node.staleness().is_some();
             facts.is_ready = node.is_ready();
-            if !facts.is_paused && !has_vanished && !facts.is_leaving && node.has_started() {
+            let serves_lists = node.has_started() && node.has_instance_lists();
+            if !facts.is_paused && !has_vanished && !facts.is_leaving && serves_lists {
                 let instances = node.naming().view(&service(SERVICE)).instances;
                 facts.list = Some(instances.iter().map(|it| (it.port, it.healthy)).collect());
             }

@@ -27,10 +27,11 @@ fn ports(node: &Node, name: &str) -> BTreeSet<u16> {
     node.naming().view(&service(name)).instances.iter().map(|it| it.port).collect()
 }
 
-/// Checks that every ready node lists all long-lived instances.
+/// Checks that every ready node that serves instance lists has all long-lived instances.
 pub(crate) fn check(world: &World) {
     for index in 0..world.nodes() {
-        if world.running(index).is_some_and(|running| running.node.is_ready()) {
+        let node = world.running(index).map(|running| running.node);
+        if node.is_some_and(|node| node.is_ready() && node.has_instance_lists()) {
             check_node(world, index);
         }
     }

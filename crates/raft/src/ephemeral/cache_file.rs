@@ -55,7 +55,7 @@ impl InstanceSync {
     /// Writes the cache file, and returns its size if it did. Writes nothing before the initial sync,
     /// which loads the previous file.
     pub(crate) async fn save(&self) -> Option<u64> {
-        if !*self.initial_sync.borrow() {
+        if !self.is_settled() {
             return None;
         }
         let registry = Arc::clone(&self.registry);

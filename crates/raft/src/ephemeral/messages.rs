@@ -25,6 +25,9 @@ pub(super) enum SyncRequest {
     },
     /// Like `Changes`, but returns immediately even without changes.
     Now { known: RecordVersion },
+    /// Only forwards heartbeats for the receiver's `set`, while the sender waits for a long response.
+    /// The response is empty.
+    Heartbeats { set: SetId, beats: Vec<u64>, learner: Option<NodeId> },
     /// Requests the receiver's copies of orphaned sets, whose owner is unreachable or has
     /// restarted, as [`OrphanedSets`]. `own` is the sender's current set. It informs the receiver
     /// that the sender's earlier sets are orphaned, even if the receiver did not notice the
@@ -52,6 +55,9 @@ pub(super) struct OrphanedSets {
     /// releases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) live: Vec<SetId>,
+    /// The versions of the responding node's sets, by which the sender skips those that it has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) versions: Vec<(SetId, u64)>,
     /// The rest of the grace period after an outage, in milliseconds. Only earlier releases read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) retained_ms: Option<u64>,

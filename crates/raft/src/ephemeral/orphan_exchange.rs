@@ -1,5 +1,6 @@
 //! Exchanges orphaned record sets with a peer, together with the times of its outages.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_core::naming::Registry;
@@ -9,8 +10,9 @@ use tokio::time::Instant;
 
 use super::grace::InstanceGrace;
 use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
-use super::orphan_merge::{OrphanMerge, is_later};
+use super::orphan_merge::{OrphanMerge, TOLERANCE, is_later};
 use super::routes::SyncRoutes;
+use super::wait::{InstanceWait, Transfer, TransferPosition};
 use crate::types::NodeId;
 
 /// Returns the time that lies `age_ms` before `now`, if the monotonic clock can represent it.
@@ -35,11 +37,34 @@ impl OrphanedSets {
     }
 }
 
+/// The parts of a peer's sets that have arrived but are not merged yet. The next attempt continues
+/// after them.
+#[derive(Debug, Default)]
+pub(super) struct OrphanDownload {
+    parts: BTreeMap<SetId, Vec<Delta>>,
+    /// The own set of the process that sent the parts.
+    source: SetId,
+    /// Whether that process had loaded its cache file.
+    has_cache: bool,
+    received_at: Option<Instant>,
+}
+
+impl OrphanDownload {
+    /// Discards the parts unless they still show the peer's sets.
+    fn resume(&mut self, peer: &OrphanedSets) {
+        let is_recent = self.received_at.is_some_and(|at| at.elapsed() <= TOLERANCE);
+        if !is_recent || self.source != peer.own || self.has_cache != peer.is_settled {
+            *self = Self { source: peer.own, has_cache: peer.is_settled, ..Self::default() };
+        }
+    }
+}
+
 /// This node's side of the exchange.
 pub(super) struct OrphanExchange<'a> {
     pub(super) registry: &'a Registry,
     pub(super) grace: &'a InstanceGrace,
     pub(super) routes: &'a SyncRoutes,
+    pub(super) wait: &'a InstanceWait,
 }
 
 impl OrphanExchange<'_> {
@@ -53,6 +78,7 @@ impl OrphanExchange<'_> {
             is_settled,
             live: known.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect(),
             sets: known.filter_map(|(set, since)| Some((set, age_ms(since?)))).collect(),
+            versions: self.registry.set_versions().into_iter().collect(),
             retained_ms: Some(to_millis(self.grace.remaining_after_outage(now))),
             outage_age_ms: self.grace.outage_age(now).map(to_millis),
             was_paused,
@@ -72,58 +98,104 @@ impl OrphanExchange<'_> {
     pub(super) async fn fetch(
         &self,
         id: NodeId,
-        is_starting: impl Fn() -> bool,
+        download: &mut OrphanDownload,
     ) -> Result<Option<SetId>, InstanceSyncError> {
         let peer = self.request(id).await?;
         let now = Instant::now();
         let current_at = peer.current_at(now);
         let restarted_at = peer.restart_age_ms.and_then(|age_ms| before(now, age_ms));
-        if is_starting() {
+        let is_starting = !self.wait.status().is_settled;
+        if is_starting {
             self.grace.adopt_outage(peer.outage_age_ms.map(Duration::from_millis), now);
             if peer.is_settled {
                 self.grace.set_restarted_at(restarted_at);
             }
         }
+        let is_peer_later = is_later(current_at, self.grace.current_at());
         // The merge may drop instances that this node serves. Their clients may have moved to the
         // peer, so its own set must arrive first.
-        let may_drop_served = !is_starting() && is_later(current_at, self.grace.current_at());
+        let may_drop_served = !is_starting && is_peer_later;
+        // The owner of a live set may have failed a moment ago, or fail before it has sent the set.
         let live = peer.live.iter().chain(may_drop_served.then_some(&peer.own));
-        // The owner of a live set may have failed a moment ago, before this node could reach it.
-        let unreached = live.filter(|set| !self.registry.is_reachable(set.node));
-        let mut sets: Vec<_> = unreached.map(|set| (*set, 0)).chain(peer.sets).collect();
+        let orphaned = peer.sets.iter().map(|(set, orphaned_ms)| (*set, Some(*orphaned_ms)));
+        let mut sets: Vec<_> = live.map(|set| (*set, None)).chain(orphaned).collect();
         // A client that moved has left one set and is in another, which was orphaned later. Fetch all
         // sets before applying any, and apply the later one first.
         sets.sort_by_key(|(_, orphaned_ms)| *orphaned_ms);
-        let mut parts = Vec::new();
-        for (set, orphaned_ms) in sets {
-            let since = before(now, orphaned_ms).unwrap_or(now);
-            if OrphanMerge::is_wanted(self.grace, current_at, set, since) {
-                parts.extend(self.fetch_set(id, set).await?.into_iter().map(|it| (it, since)));
-            }
+        let orphaned_since = |orphaned_ms: Option<u64>| {
+            orphaned_ms.and_then(|age_ms| before(now, age_ms)).unwrap_or_else(Instant::now)
+        };
+        let versions: BTreeMap<_, _> = peer.versions.iter().copied().collect();
+        download.resume(&peer);
+        for (set, orphaned_ms) in sets.iter().copied() {
+            let is_wanted = || {
+                let own_version = self.registry.set_versions().get(&set).copied();
+                let is_known = versions.get(&set).is_some_and(|it| own_version >= Some(*it));
+                let is_delivered =
+                    orphaned_ms.is_none() && self.registry.is_synced_with(&[set.node]);
+                !is_delivered
+                    && (is_peer_later || !is_known)
+                    && OrphanMerge::is_wanted(
+                        self.grace,
+                        current_at,
+                        set,
+                        orphaned_since(orphaned_ms),
+                    )
+            };
+            self.fetch_set(id, set, download, is_wanted).await?;
         }
+        let mut parts = std::mem::take(download).parts;
         let mut merge = OrphanMerge::new(self.registry, self.grace, current_at);
         if merge.is_source_later() {
             self.grace.set_restarted_at(restarted_at);
         }
-        parts.into_iter().for_each(|(part, since)| merge.add(part, since));
+        for (set, orphaned_ms) in sets {
+            let Some(parts) = parts.remove(&set) else { continue };
+            let since = orphaned_since(orphaned_ms);
+            self.yield_to_copy(set, parts.last().map_or(0, Delta::version));
+            parts.into_iter().for_each(|part| merge.add(part, since));
+        }
         peer.live.into_iter().chain([peer.own]).for_each(|set| merge.keep(set));
         merge.finish();
         Ok(peer.is_settled.then_some(peer.own))
     }
 
-    /// Fetches a peer's copy of a set, which has no parts if the peer has just dropped it.
-    async fn fetch_set(&self, id: NodeId, set: SetId) -> Result<Vec<Delta>, InstanceSyncError> {
-        let mut parts = Vec::new();
-        let mut from = Some(0);
-        while let Some(since) = from {
-            let payload = self.routes.send(id, &SyncRequest::Part { set, since }).await?;
-            if payload.is_empty() {
-                break;
-            }
-            let part = Delta::decode(&payload)?;
-            from = part.upto();
-            parts.push(part);
+    /// Orphans a set whose owner has sent less of it than a copy has, so that the merge takes the copy.
+    /// The owner's next delta makes the set live again.
+    fn yield_to_copy(&self, set: SetId, copy_version: u64) {
+        let synced = self.registry.synced_version(set.node);
+        let is_behind = synced.set == set && synced.version < copy_version;
+        if is_behind && !self.registry.is_synced_with(&[set.node]) {
+            self.registry.mark_unreachable(set.node, Instant::now());
         }
-        Ok(parts)
+    }
+
+    /// Adds a peer's copy of a set to `download`, for as long as `is_wanted` returns true. The copy
+    /// has no parts if the peer has just dropped it.
+    async fn fetch_set(
+        &self,
+        id: NodeId,
+        set: SetId,
+        download: &mut OrphanDownload,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), InstanceSyncError> {
+        let transfer = Transfer::Copy { set, has_cache: download.has_cache };
+        loop {
+            if !is_wanted() {
+                download.parts.remove(&set);
+                return Ok(());
+            }
+            let last_part = download.parts.get(&set).and_then(|parts| parts.last());
+            let Some(since) = last_part.map_or(Some(0), Delta::upto) else { return Ok(()) };
+            let on_bytes =
+                |bytes| self.wait.record_bytes(id, transfer, TransferPosition { since, bytes });
+            let request = SyncRequest::Part { set, since };
+            let payload = self.routes.download(id, &request, on_bytes).await?;
+            if payload.is_empty() {
+                return Ok(());
+            }
+            download.parts.entry(set).or_default().push(Delta::decode(&payload)?);
+            download.received_at = Some(Instant::now());
+        }
     }
 }

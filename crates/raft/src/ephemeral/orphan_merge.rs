@@ -15,7 +15,7 @@ use super::grace::InstanceGrace;
 
 /// Nodes notice the same fault up to this far apart. It is much shorter than the grace period, so
 /// nothing that was orphaned by the fault expires within it.
-const TOLERANCE: Duration = Duration::from_secs(10);
+pub(super) const TOLERANCE: Duration = Duration::from_secs(10);
 
 /// Returns whether one time is clearly later than another. `None` is never.
 pub(super) fn is_later(time: Option<Instant>, other: Option<Instant>) -> bool {

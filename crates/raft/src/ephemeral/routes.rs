@@ -23,8 +23,10 @@ use crate::types::NodeId;
 /// Time for which a node without changes holds a sync request. It also bounds the delay of a
 /// forwarded heartbeat.
 pub(super) const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time allowed for a sync response in addition to `LONG_POLL_TIMEOUT`.
+/// Time allowed for the next bytes of a sync response, in addition to `LONG_POLL_TIMEOUT`.
 pub(super) const RESPONSE_SLACK: Duration = Duration::from_secs(2);
+/// Time without bytes after which a sync request fails.
+pub(super) const IDLE_TIMEOUT: Duration = LONG_POLL_TIMEOUT.saturating_add(RESPONSE_SLACK);
 /// Time for which the direct link is tried alone, so that it wins whenever it works.
 const RELAY_DELAY: Duration = Duration::from_millis(200);
 /// Time for which a link must be broken before an alarm is raised. It spans several handshakes.
@@ -75,19 +77,19 @@ impl SyncRoutes {
         // would hide the direct link until it times out.
         let direct = async {
             let last_retry = Instant::now() + RESPONSE_SLACK;
-            let mut result = self.send_over(SyncRoute::Direct, to, probe).await;
+            let mut result = self.send_over(SyncRoute::Direct, to, probe, drop).await;
             while result.is_err()
                 && pending_relays.load(Ordering::Relaxed) > 0
                 && Instant::now() < last_retry
             {
                 sleep(RELAY_DELAY / 2).await;
-                result = self.send_over(SyncRoute::Direct, to, probe).await;
+                result = self.send_over(SyncRoute::Direct, to, probe, drop).await;
             }
             result.map(|_| SyncRoute::Direct)
         };
         let relayed = async |route| {
             sleep(RELAY_DELAY).await;
-            let result = self.send_over(route, to, probe).await;
+            let result = self.send_over(route, to, probe, drop).await;
             pending_relays.fetch_sub(1, Ordering::Relaxed);
             result.map(|_| route)
         };
@@ -101,6 +103,11 @@ impl SyncRoutes {
     /// Returns whether a peer has responded, and no request to it has failed since.
     pub(super) fn is_working(&self, to: NodeId) -> bool {
         self.working.lock().contains_key(&to)
+    }
+
+    /// Returns whether the last sync request or the last handshake with a peer has succeeded.
+    pub(super) fn responds(&self, to: NodeId) -> bool {
+        self.is_working(to) || self.handshakes.reachable().contains(&to)
     }
 
     /// Discards the route to a peer, after a request failed or the peer left the cluster.
@@ -127,8 +134,18 @@ impl SyncRoutes {
         to: NodeId,
         request: &SyncRequest,
     ) -> Result<Bytes, InstanceSyncError> {
+        self.download(to, request, drop).await
+    }
+
+    /// Like [`Self::send`], and calls `on_bytes` with the number of bytes that have arrived.
+    pub(super) async fn download(
+        &self,
+        to: NodeId,
+        request: &SyncRequest,
+        on_bytes: impl Fn(u64),
+    ) -> Result<Bytes, InstanceSyncError> {
         let route = self.working.lock().get(&to).copied();
-        self.send_over(route.unwrap_or(SyncRoute::Direct), to, request).await
+        self.send_over(route.unwrap_or(SyncRoute::Direct), to, request, on_bytes).await
     }
 
     async fn send_over(
@@ -136,6 +153,7 @@ impl SyncRoutes {
         route: SyncRoute,
         to: NodeId,
         request: &SyncRequest,
+        on_bytes: impl Fn(u64),
     ) -> Result<Bytes, InstanceSyncError> {
         let request = serde_json::to_string(request)?;
         let (next, request) = match route {
@@ -144,7 +162,7 @@ impl SyncRoutes {
                 (relay, serde_json::to_string(&SyncRequest::Relay { to, request })?)
             }
         };
-        self.send_directly(next, request).await
+        self.send_directly(next, request, on_bytes).await
     }
 
     /// Sends an encoded request without a relay, so that a relayed request cannot loop.
@@ -152,8 +170,8 @@ impl SyncRoutes {
         &self,
         to: NodeId,
         request: String,
+        on_bytes: impl Fn(u64),
     ) -> Result<Bytes, InstanceSyncError> {
-        let deadline = Instant::now() + LONG_POLL_TIMEOUT + RESPONSE_SLACK;
-        Ok(self.peers.query_instances(to, request.into(), deadline).await?)
+        Ok(self.peers.query_instances(to, request.into(), IDLE_TIMEOUT, on_bytes).await?)
     }
 }

@@ -20,6 +20,7 @@ use super::conflict::state::ConflictState;
 use super::current_leader::Leadership;
 use super::handshake_results::{PeerInfo, PeerStatuses};
 use super::incarnations::{Admission, HandshakeRejection, PeerHello};
+use crate::ephemeral::wait::InstanceWait;
 use crate::integrity::fence::{AppliedByPeer, Fence};
 use crate::node::alarms::Alarm;
 use crate::node::base_parts::NodeContext;
@@ -67,10 +68,15 @@ pub(crate) struct Handshaker {
     leadership: Arc<Leadership>,
     conflict: Arc<ConflictState>,
     readiness: Arc<Readiness>,
+    instance_wait: Arc<InstanceWait>,
 }
 
 impl Handshaker {
-    pub(crate) fn new(context: &NodeContext, readiness: &Arc<Readiness>) -> Self {
+    pub(crate) fn new(
+        context: &NodeContext,
+        readiness: &Arc<Readiness>,
+        instance_wait: &Arc<InstanceWait>,
+    ) -> Self {
         Self {
             id: context.peers.id,
             local: Arc::clone(&context.peers.local),
@@ -84,6 +90,7 @@ impl Handshaker {
             leadership: Arc::clone(&context.leadership),
             conflict: Arc::clone(&context.conflict),
             readiness: Arc::clone(readiness),
+            instance_wait: Arc::clone(instance_wait),
         }
     }
 
@@ -192,6 +199,7 @@ impl Handshaker {
             peers: self.local.peers.clone(),
             join_only: self.local.join_only || is_leaving || self.identity.join_target().is_some(),
             is_ready: local_info.is_ready,
+            awaits_instances: !self.instance_wait.status().is_idle,
             term_starts: self.replica.term_starts.all().iter().map(log_id_to_wire).collect(),
             run: Some(self.local.incarnation_to_wire()),
             feature_level: FEATURE_LEVEL,

@@ -53,6 +53,8 @@ pub(crate) struct PeerStatus {
     pub(crate) peer_info: Option<PeerInfo>,
     /// The revision that this node had applied at its last response, or 0 if not reported.
     pub(crate) applied: Revision,
+    /// Whether the node was waiting for a peer's instances at its last response.
+    pub(crate) awaits_instances: bool,
     /// Whether the last hello RPC got a response.
     pub(crate) is_reachable: bool,
     /// The error of the last hello RPC.
@@ -101,6 +103,7 @@ impl PeerStatuses {
         peer_status.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
         if let Ok(reply) = reply {
             peer_status.peer_info = Some(PeerInfo::from(reply));
+            peer_status.awaits_instances = reply.awaits_instances;
             peer_status.applied = Revision(reply.clocks.and_then(|it| it.applied).unwrap_or(0));
         }
     }

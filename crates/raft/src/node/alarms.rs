@@ -75,6 +75,8 @@ pub enum AlarmKind {
     MemberUnreachable(NodeId),
     /// This node reaches a member only through another one.
     BrokenLink(NodeId),
+    /// A member responds, but its ephemeral instances do not arrive.
+    InstanceTransfer(NodeId),
     /// A member failed the handshake's identity check, for example because its data directory is a
     /// copy.
     MemberRejected(NodeId),

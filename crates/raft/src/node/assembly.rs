@@ -95,13 +95,13 @@ impl NodeState {
         api_runtime: &Handle,
     ) -> (Self, ClusterTasks) {
         let readiness = Arc::new(Readiness::new(&context, settings.ready_without_leader));
-        let handshaker = Arc::new(Handshaker::new(&context, &readiness));
+        let instances = Arc::new(InstanceSync::new(&context, settings));
+        let handshaker = Arc::new(Handshaker::new(&context, &readiness, &instances.wait));
         let voters = Arc::new(Voters::new(&context, &network.peer_space));
         let transfer = Arc::new(LeaderTransfer::new(&context, &voters, &handshaker));
         let proposer = Arc::new(Proposer::new(&context, &voters, raft_runtime));
         let read_index = Arc::new(ReadIndex::new(&context));
         let changer = Arc::new(MembershipChanger::new(&context, &handshaker, &transfer, &proposer));
-        let instances = Arc::new(InstanceSync::new(&context, settings));
         let queries = Arc::new(QueryHandlerSlot::default());
         let snapshots = Arc::clone(&context.replica.snapshots);
         let snapshotter = Arc::new(Snapshotter::new(&context, &network.snapshot_transfers));

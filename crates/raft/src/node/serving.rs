@@ -2,20 +2,24 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::Node;
 use super::assembly::NodeState;
 use super::readiness::Staleness;
+use crate::error::ReadError;
 
 impl Node {
-    /// Returns whether this node is ready: it knows a leader, is nearly caught up, and has synced
-    /// the ephemeral instances. With `ready_without_leader`, a node stays ready without a leader and
-    /// while it catches up. Cheap enough for readiness probes.
+    /// Returns whether this node is ready: it knows a leader, is nearly caught up, and has its peers'
+    /// ephemeral instances, unless no other node is ready. With `ready_without_leader`, a node stays
+    /// ready without a leader and while it catches up. Cheap enough for readiness probes.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let NodeState { readiness, instances, .. } = &*self.inner;
-        // With the other nodes down, the sync cannot finish, and the cached instances must do.
-        let has_instances = instances.is_synced()
-            || readiness.tolerates_no_leader() && instances.is_settled() && instances.is_current();
+        let wait = instances.wait.status();
+        // With the other nodes down, the wait cannot end, and the cached instances must do.
+        let is_excused = wait.is_needed || readiness.tolerates_no_leader() && wait.has_served;
+        let has_instances = (wait.is_idle || is_excused) && instances.is_current();
         let is_ready = readiness.is_ready_for_clients() && has_instances;
         if is_ready {
             self.inner.readiness.mark_started();
@@ -31,18 +35,40 @@ impl Node {
         self.inner.readiness.has_state()
     }
 
-    /// Returns whether this node serves reads, on every protocol. It starts to when it is first
-    /// ready or, without a leader, when it has fallen back to its last state and cached instances.
+    /// Returns whether this node serves clients, on every protocol. It starts to when it has caught up
+    /// or, without a leader, has fallen back to its last state. Reads of instances also need
+    /// [`Node::has_instance_lists`].
     #[must_use]
     pub fn has_started(&self) -> bool {
-        let NodeState { readiness, instances, .. } = &*self.inner;
-        if readiness.has_started() || self.is_ready() {
+        let readiness = &self.inner.readiness;
+        if readiness.has_started() {
             return true;
         }
-        if readiness.has_caught_up() && instances.is_settled() && !readiness.has_leader() {
+        if readiness.is_ready_for_clients() || readiness.has_caught_up() && !readiness.has_leader()
+        {
             readiness.mark_started();
         }
         readiness.has_started()
+    }
+
+    /// Returns whether this node serves instance lists. After its start or an isolation, it does not
+    /// while it waits for its peers' instances. Cheap enough for every request.
+    #[must_use]
+    pub fn has_instance_lists(&self) -> bool {
+        self.inner.instances.wait.status().has_lists
+    }
+
+    /// Waits until [`Node::has_instance_lists`], however long that takes.
+    pub async fn instance_lists_served(&self) {
+        self.inner.instances.wait.until_served().await;
+    }
+
+    /// Holds a request that depends on the instance lists for a moment, if they are incomplete.
+    ///
+    /// # Errors
+    /// [`ReadError::IncompleteLists`] if they still are.
+    pub async fn require_instance_lists(&self, deadline: Instant) -> Result<(), ReadError> {
+        self.inner.instances.wait_for_lists(deadline).await
     }
 
     /// Returns whether this node's log awaits repair, or its state differs from the cluster's.

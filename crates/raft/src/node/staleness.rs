@@ -14,9 +14,10 @@ use super::stopped_peers::StoppedPeers;
 use super::tasks::NodeTasks;
 use crate::ephemeral::grace::ClusterState;
 use crate::ephemeral::sync::{Availability, InstanceSync};
+use crate::ephemeral::wait::InstanceWait;
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::state::Handshakes;
-use crate::membership::handshake_results::PeerStatuses;
+use crate::membership::handshake_results::{PeerStatus, PeerStatuses};
 use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::NodeId;
 
@@ -28,8 +29,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CUT_OFF_CHECKS: u32 = 16;
 /// Checks within which a node must apply a revision that a ready peer has (10 s).
 const LAG_CHECKS: u32 = 40;
-/// Checks for which a node whose isolation has ended waits for all peers' instances (3 s).
-const RESYNC_CHECKS: u32 = 12;
 
 /// The other members, as of their last handshakes.
 pub(super) struct PeerView {
@@ -37,6 +36,7 @@ pub(super) struct PeerView {
     statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
     replica: Arc<Replica>,
+    instance_wait: Arc<InstanceWait>,
     pub(super) stopped: StoppedPeers,
 }
 
@@ -47,18 +47,23 @@ impl PeerView {
             statuses: Arc::clone(&context.peer_statuses),
             handshakes: Arc::clone(&context.handshakes),
             replica: Arc::clone(&context.replica),
+            instance_wait: Arc::clone(&instances.wait),
             stopped: StoppedPeers::new(&context.peers, instances),
         }
     }
 
+    /// Returns the status of each peer that is reachable and ready.
+    fn ready_peers(&self) -> impl Iterator<Item = PeerStatus> {
+        self.peers.others().into_iter().filter_map(|ClusterMember { id, member, .. }| {
+            let status = self.statuses.get(&self.peers.address_of(id, &member.peer));
+            let is_ready = status.peer_info.as_ref().is_some_and(|it| it.id == id && it.is_ready);
+            (status.is_reachable && is_ready).then_some(status)
+        })
+    }
+
     /// Returns the highest revision of a reachable and ready peer, if there is such a peer.
     pub(super) fn ready_revision(&self) -> Option<Revision> {
-        let revision = |ClusterMember { id, member, .. }| {
-            let status = self.statuses.get(&self.peers.address_of(id, &member.peer));
-            let peer = status.peer_info.filter(|peer| peer.id == id && id != self.peers.id)?;
-            (status.is_reachable && peer.is_ready).then_some(status.applied)
-        };
-        self.peers.members().into_iter().filter_map(revision).max()
+        self.ready_peers().map(|status| status.applied).max()
     }
 
     /// Returns whether clients have a node to register with.
@@ -72,7 +77,9 @@ impl PeerView {
         } else {
             ClusterState::Unready
         };
-        Availability { is_ready, takes_clients, cluster }
+        let has_caught_up = readiness.has_caught_up();
+        let has_ready_peer = self.ready_peers().any(|status| !status.awaits_instances);
+        Availability { is_ready, takes_clients, has_caught_up, has_ready_peer, cluster }
     }
 
     /// Returns whether too few other voters can be running to commit a write without this node.
@@ -81,11 +88,6 @@ impl PeerView {
             let others = voters.iter().filter(|id| **id != self.peers.id && !stopped.contains(id));
             others.count() <= voters.len() / 2
         })
-    }
-
-    fn has_all_instances(&self) -> bool {
-        let members: Vec<_> = self.peers.members().iter().map(|it| it.id).collect();
-        self.replica.naming.is_synced_with(&members)
     }
 
     /// Returns whether the voters that this node cannot reach, except the `stopped` ones, are enough
@@ -109,7 +111,6 @@ impl PeerView {
 struct StalenessSample {
     has_leader: bool,
     is_majority_unreachable: bool,
-    has_all_instances: bool,
     revision: Revision,
     ready_peer_revision: Option<Revision>,
 }
@@ -123,8 +124,6 @@ struct Symptoms {
     /// The revision of a ready peer that this node has been missing for `lagging` checks.
     target: Option<Revision>,
     is_lagging: bool,
-    /// The remaining checks of `RESYNC_CHECKS`.
-    resync: u32,
 }
 
 impl Symptoms {
@@ -142,20 +141,17 @@ impl Symptoms {
             self.target = sample.ready_peer_revision;
             self.lagging = 0;
         }
-        self.resync = if self.isolated >= CUT_OFF_CHECKS {
-            RESYNC_CHECKS
-        } else if sample.has_all_instances {
-            0
-        } else {
-            self.resync.saturating_sub(1)
-        };
         if self.is_lagging && sample.ready_peer_revision > Some(sample.revision) {
             return Some(Staleness::Behind);
         }
         if self.leaderless >= CUT_OFF_CHECKS {
             return Some(Staleness::Leaderless);
         }
-        (self.resync > 0).then_some(Staleness::Isolated)
+        self.is_isolated().then_some(Staleness::Isolated)
+    }
+
+    const fn is_isolated(&self) -> bool {
+        self.isolated >= CUT_OFF_CHECKS
     }
 }
 
@@ -207,10 +203,12 @@ impl StalenessMonitor {
                 has_leader,
                 is_majority_unreachable: !readiness.is_leader()
                     && peers.is_majority_unreachable(&peers.stopped.current()),
-                has_all_instances: peers.has_all_instances(),
                 revision: peers.replica.store.revision(),
                 ready_peer_revision: peers.ready_revision(),
             });
+            if symptoms.is_isolated() {
+                peers.instance_wait.record_isolation();
+            }
             readiness.set_staleness(staleness);
         }
     }
@@ -223,7 +221,6 @@ mod tests {
     const HEALTHY: StalenessSample = StalenessSample {
         has_leader: true,
         is_majority_unreachable: false,
-        has_all_instances: true,
         revision: Revision(5),
         ready_peer_revision: Some(Revision(5)),
     };

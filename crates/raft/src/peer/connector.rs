@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use http_body_util::BodyExt as _;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, StdError, http};
@@ -26,6 +28,21 @@ pub(crate) enum PeerTransport {
     Connection(Arc<PeerChannel>),
     /// An address in the simulated network.
     Simulated(Arc<dyn Simulation>, Arc<str>),
+}
+
+/// A request extension that counts the bytes of the response as they arrive.
+#[derive(Debug, Clone)]
+pub(super) struct ReceivedBytes(pub(super) watch::Sender<u64>);
+
+impl ReceivedBytes {
+    fn count(self, body: Body) -> Body {
+        Body::new(body.map_frame(move |frame| {
+            if let Some(data) = frame.data_ref() {
+                self.0.send_modify(|bytes| *bytes += data.len() as u64);
+            }
+            frame
+        }))
+    }
 }
 
 /// A gRPC connector for one address.
@@ -109,10 +126,13 @@ impl Service<http::Request<Body>> for PeerTransport {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let counter = request.extensions_mut().remove::<ReceivedBytes>();
+        let response = match self {
             Self::Connection(channel) => Box::pin(Arc::clone(channel).call(request)),
             Self::Simulated(network, address) => network.call(address, request),
-        }
+        };
+        let Some(counter) = counter else { return response };
+        Box::pin(async move { Ok(response.await?.map(|body| counter.count(body))) })
     }
 }

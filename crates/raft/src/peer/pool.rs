@@ -25,6 +25,14 @@ pub(crate) struct ClusterMember {
     pub(crate) is_voter: bool,
 }
 
+/// The purpose of a cached connection. Instances have their own, so that a large transfer over a slow
+/// link delays no other call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ClientPurpose {
+    General,
+    Instances,
+}
+
 /// This node's view of its peers, and its connections to them.
 pub(crate) struct PeerPool {
     /// This node's ID.
@@ -36,8 +44,8 @@ pub(crate) struct PeerPool {
     pub(crate) levels: LevelReports,
     pub(crate) round_trips: RoundTrips,
     raft: Raft,
-    /// The cached client of each peer, with the address that it connects to.
-    clients: Mutex<BTreeMap<NodeId, (String, Client)>>,
+    /// The cached clients of each peer, with the address that they connect to.
+    clients: Mutex<BTreeMap<(NodeId, ClientPurpose), (String, Client)>>,
 }
 
 impl fmt::Debug for PeerPool {
@@ -135,24 +143,34 @@ impl PeerPool {
         client(address, &self.local.credentials, cluster, Some(id))
     }
 
-    /// Returns the cached client of a member, replacing it if the address has changed.
+    /// Returns the cached client for general calls to a member.
     pub(crate) fn client_for(
         &self,
         id: NodeId,
         member: &Member,
     ) -> Result<Client, transport::Error> {
+        self.cached_client(id, member, ClientPurpose::General)
+    }
+
+    /// Returns a cached client of a member, replacing it if the address has changed.
+    pub(super) fn cached_client(
+        &self,
+        id: NodeId,
+        member: &Member,
+        purpose: ClientPurpose,
+    ) -> Result<Client, transport::Error> {
         let address = self.address_of(id, &member.peer);
-        let cached = self.clients.lock().get(&id).cloned();
+        let cached = self.clients.lock().get(&(id, purpose)).cloned();
         if let Some((_, client)) = cached.filter(|(cached, _)| *cached == address) {
             return Ok(client);
         }
         let new_client = self.connect(&address, id)?;
-        self.clients.lock().insert(id, (address, new_client.clone()));
+        self.clients.lock().insert((id, purpose), (address, new_client.clone()));
         Ok(new_client)
     }
 
     /// Drops the cached clients of all nodes except `members`.
     pub(crate) fn retain_clients(&self, members: &[ClusterMember]) {
-        self.clients.lock().retain(|id, _| members.iter().any(|it| it.id == *id));
+        self.clients.lock().retain(|(id, _), _| members.iter().any(|it| it.id == *id));
     }
 }

@@ -3,15 +3,18 @@
 
 use std::error::Error;
 use std::fmt;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
 
+use super::connector::ReceivedBytes;
 use super::generated;
-use super::pool::{ClusterMember, PeerPool};
+use super::pool::{ClientPurpose, ClusterMember, PeerPool};
 use crate::error::PeerQueryError;
 use crate::types::{Member, NodeId};
 
@@ -66,17 +69,38 @@ impl PeerPool {
         join_all(requests).await
     }
 
-    /// Sends an ephemeral instance sync request to one member, and returns its response.
+    /// Sends an ephemeral instance sync request to one member, and returns its response. The request
+    /// fails only if nothing arrives for `idle_timeout`, so a response of any size can cross a slow
+    /// link. `on_bytes` gets the number of bytes that have arrived.
     pub(crate) async fn query_instances(
         &self,
         id: NodeId,
         query: Bytes,
-        deadline: Instant,
+        idle_timeout: Duration,
+        on_bytes: impl Fn(u64),
     ) -> Result<Bytes, PeerQueryError> {
         let member = self.members().into_iter().find(|it| it.id == id);
         let member = member.ok_or(PeerQueryError::NotMember)?.member;
-        let request = generated::AskRequest { question: query, is_of_instances: true };
-        self.send_query(id, &member, request, deadline).await
+        let mut client = self.cached_client(id, &member, ClientPurpose::Instances)?;
+        let (counter, mut received) = watch::channel(0);
+        let mut request =
+            tonic::Request::new(generated::AskRequest { question: query, is_of_instances: true });
+        // This timeout ends with the response's headers.
+        request.set_timeout(idle_timeout);
+        request.extensions_mut().insert(ReceivedBytes(counter));
+        let mut call = pin!(client.ask(request));
+        loop {
+            tokio::select! {
+                biased;
+                reply = &mut call => {
+                    let answer = reply?.into_inner().answer;
+                    on_bytes(*received.borrow());
+                    return Ok(answer);
+                }
+                Ok(()) = received.changed() => on_bytes(*received.borrow()),
+                () = sleep(idle_timeout) => return Err(PeerQueryError::TimedOut),
+            }
+        }
     }
 
     async fn send_query(

@@ -21,6 +21,7 @@ pub(crate) mod failover;
 mod fuzzy_watch;
 mod handler_context;
 pub(crate) mod http2;
+mod instance_reads;
 mod listener_repair;
 mod lock;
 mod mcp;

@@ -30,6 +30,7 @@ use crate::domain::config::read_tracker::ReadTracker;
 use crate::domain::discovery::state::{Naming, NamingSettings};
 use crate::domain::discovery::timeline::ServiceTimeline;
 use crate::domain::integrations::Integrations;
+use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WRITE_QUEUE;
 use crate::domain::operation::scan_cancellation::{CancelGuard, Cancellation};
 use crate::domain::rollout::status::RolloutStatus;
@@ -194,6 +195,11 @@ impl App {
     /// Returns whether this node is ready to serve clients.
     pub(crate) fn is_ready(&self) -> bool {
         self.node.is_ready() && self.auth.auth_state() != AuthState::Pending
+    }
+
+    /// Fails unless this node's instance lists are complete. Call it before a response depends on them.
+    pub(crate) async fn require_instance_lists(&self) -> Result<(), OperationError> {
+        self.node.require_instance_lists(self.deadline()).await.map_err(OperationError::Read)
     }
 
     /// Creates the shared state.

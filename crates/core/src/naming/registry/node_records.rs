@@ -18,8 +18,8 @@ const MAX_DELTA_RECORDS: usize = 2000;
 /// A delta takes no more records once it has this many instances. One record can have many.
 const MAX_DELTA_INSTANCES: usize = 2000;
 /// A delta takes no more records once its addresses and metadata reach this many bytes. This keeps
-/// it below the 64 MiB limit on peer messages.
-const MAX_DELTA_STRING_BYTES: usize = 4 << 20;
+/// it below the 64 MiB limit on peer messages, and bounds what a broken connection loses.
+const MAX_DELTA_STRING_BYTES: usize = 256 << 10;
 
 /// The ID of a record set: the registrations received by one process (incarnation) of a node.
 #[derive(
@@ -61,8 +61,9 @@ pub(super) struct NodeRecords {
     purged: u64,
     /// Whether this copy may differ from the owner's set, so that the next sync must be a full one.
     is_partial: bool,
-    /// Whether this copy's digest matched the owner's at the end of the last sync.
-    is_complete: bool,
+    /// Whether this copy's digest matched the owner's at the end of the last sync, and the owner has
+    /// been reachable since.
+    pub(super) is_complete: bool,
     /// The record versions received so far in a full sync. Other records are dropped when it ends.
     fetched: Option<BTreeSet<u64>>,
 }
@@ -177,6 +178,12 @@ pub struct Delta {
 }
 
 impl Delta {
+    /// Returns the version of the sender's set.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
     /// Returns the version after which the next delta starts, or `None` if this is the last.
     #[must_use]
     pub fn upto(&self) -> Option<u64> {
@@ -455,6 +462,12 @@ impl Registry {
             })
         };
         nodes.iter().all(is_complete)
+    }
+
+    /// Returns the version of each known set.
+    #[must_use]
+    pub fn set_versions(&self) -> BTreeMap<SetId, u64> {
+        self.read().sets.iter().map(|(id, set)| (*id, set.version)).collect()
     }
 
     /// Records a peer's current set ID, and marks the peer's earlier sets as orphaned.

@@ -105,6 +105,7 @@ impl RegistryState {
             && set.sync_state != sync_state
         {
             set.sync_state = sync_state;
+            set.is_complete = false;
             self.sweeps.clear();
         }
     }

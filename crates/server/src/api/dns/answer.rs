@@ -97,11 +97,11 @@ async fn resolve_into(
         return Ok(ResponseCode::Refused);
     }
     // A starting node has incomplete data and permissions. SERVFAIL makes clients try another node.
-    let has_started = app.node.has_started();
+    let has_all_data = app.node.has_started() && app.node.has_instance_lists();
     let resolution = match names.resolve(app, caller, &query.name) {
         Ok(Resolution::OutsideZone) => Resolution::OutsideZone,
         // Build no index yet, because it would still lack services after the start.
-        _ if !has_started => return Ok(ResponseCode::ServFail),
+        _ if !has_all_data => return Ok(ResponseCode::ServFail),
         resolved => resolved?,
     };
     // Call `authorize` even for a name that is already known to be denied, because the call records

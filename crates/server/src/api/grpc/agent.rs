@@ -17,6 +17,7 @@ use crate::domain::ai::agent::query::{self, CardQuery};
 use crate::domain::ai::agent::release::{self, AgentRelease, AgentReleaseMode};
 use crate::domain::ai::changes::{AiWrite, PolicyPath};
 use crate::domain::ai::documents;
+use crate::domain::ai::error::AiError;
 use crate::domain::discovery::instances::RegistrationKind;
 
 const REGISTER: &str = "registerEndpoint";
@@ -58,7 +59,7 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
             registration_type: kind.as_deref().map(RegistrationType::parse).transpose()?,
             client: &context.connection.id,
         };
-        app.naming.wait_for_sync(app.deadline()).await;
+        app.require_instance_lists().await.map_err(AiError::Failed)?;
         Ok(documents::encode(&query::card(&app.node, &name, query)?))
     };
     output(result.await, |object, card| object.raw("agentCardDetailInfo", &card))

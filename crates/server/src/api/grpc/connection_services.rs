@@ -30,6 +30,8 @@ pub(super) struct ConnectionServices {
     pub(super) subscribed: HashMap<ServiceKey, InstanceFilter>,
     /// The new subscriptions whose instance list has not been pushed yet, each with its start time.
     pub(super) fresh: Vec<(Instant, ServiceKey)>,
+    /// The last time that a rejected read told the client to use another node.
+    pub(super) redirected_at: Option<Instant>,
 }
 
 impl ConnectionServices {

@@ -365,6 +365,9 @@ async fn start_watch(
 ) -> Result<(), GrpcError> {
     let node = server.app.node.clone();
     let module = watched.0;
+    if module == Module::Naming {
+        super::instance_reads::admit(server, connection).await?;
+    }
     // The order matters: set up the outbox, register the watcher, then compare. Later writes are
     // queued, and the comparison sees earlier ones.
     connection.outbox.lock().watch(&watched, known, is_first);

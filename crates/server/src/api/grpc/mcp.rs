@@ -11,6 +11,7 @@ use super::payload::GrpcError;
 use crate::auth::{AGENT_ENDPOINTS_GROUP, ActionMarker, AiName, Allowed};
 use crate::codec::lenient_json::JsonFields;
 use crate::domain::ai::changes::{AiWrite, PolicyPath};
+use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
 use crate::domain::ai::mcp::query;
 use crate::domain::ai::mcp::save::{SaveMode, save};
@@ -37,7 +38,7 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
     let result = async {
         let name = authorized_name(context, fields)?;
         let version = text(fields, "version")?;
-        app.naming.wait_for_sync(app.deadline()).await;
+        app.require_instance_lists().await.map_err(AiError::Failed)?;
         let detail = query::get(&app.ai, &name, version.as_deref())?;
         let is_large = detail.specification_bytes() > LARGE_BYTES;
         let json = off_thread(is_large, move || detail.to_json()).await;

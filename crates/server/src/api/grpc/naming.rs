@@ -17,7 +17,7 @@ use super::connection_services::ConnectionServices;
 use super::handler_context::{HandlerOutput, RequestContext};
 use super::overload::OVER_THRESHOLD;
 use super::payload::{GrpcError, JsonObject, truncate};
-use super::read_source;
+use super::{instance_reads, read_source};
 use crate::api::params::{ParamError, naming as check};
 use crate::auth::{Allowed, Write};
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -341,7 +341,7 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
     let clusters = fields.text("clusters")?.unwrap_or_default();
     let filter = InstanceFilter { clusters: clusters.as_str().into(), healthy_only: false };
     let naming = &server.app.naming;
-    naming.wait_for_sync(server.app.deadline()).await;
+    let admitted = instance_reads::admit(server, connection).await;
     let result = || {
         check::clusters(&clusters).map_err(invalid)?;
         let key = caller.authorize(sent_service.key()?)?;
@@ -368,6 +368,8 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
             Ok(())
         });
         registered.unwrap_or_else(|| Err(GrpcError::new(301, "Connection is unregistered.")))?;
+        // A client that stays is subscribed despite this error, and gets the complete list as a push.
+        admitted?;
         let is_hyperf = connection.is_client(&["Nacos-Hyperf-Client"]);
         let form = if is_hyperf { ListFormat::Hyperf } else { ListFormat::Grpc };
         // Read the instance list after subscribing, so that no change is missed.
@@ -395,11 +397,13 @@ fn subscriber(connection: &Connection, clusters: &str) -> Subscriber {
 
 /// Handles `ServiceQueryRequest`: returns a service's instances without subscribing.
 pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
-    let RequestContext { server, caller, .. } = context;
+    let RequestContext { server, connection, caller } = context;
     let sent_service = SentService::read(fields)?;
     let clusters = fields.text("cluster")?.unwrap_or_default();
     let healthy_only = fields.flag("healthyOnly", false)?;
-    server.app.naming.wait_for_sync(server.app.deadline()).await;
+    if let Err(rejection) = instance_reads::admit(server, connection).await {
+        return Ok(output(Err(rejection), |object| object));
+    }
     let found = check::clusters(&clusters).map_err(invalid).and_then(|()| sent_service.key());
     let found = found.and_then(|key| Ok(caller.authorize(key)?));
     Ok(match found {
@@ -415,7 +419,7 @@ pub(super) async fn query(context: RequestContext<'_>, fields: &JsonFields) -> H
 
 /// Handles `ServiceListRequest`: returns one page of the service names in a group.
 pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> HandlerResult {
-    let RequestContext { server, caller, .. } = context;
+    let RequestContext { server, connection, caller } = context;
     let SentService { namespace, group, .. } = SentService::read(fields)?;
     let number = |name| {
         let text = fields.text(name)?.unwrap_or_default();
@@ -423,7 +427,9 @@ pub(super) async fn list(context: RequestContext<'_>, fields: &JsonFields) -> Ha
     };
     let page = number("pageNo")?;
     let size = number("pageSize")?;
-    server.app.naming.wait_for_sync(server.app.deadline()).await;
+    if let Err(rejection) = instance_reads::admit(server, connection).await {
+        return Ok(output(Err(rejection), |object| object));
+    }
     if let Err(reason) = check::names(&namespace, &group, "") {
         return Ok(output(Err(invalid(reason)), |object| object));
     }

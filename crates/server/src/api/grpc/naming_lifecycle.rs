@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Server;
 use super::connection::{CloseReason, Connection, RevokedResource};
 use super::connection_services::ConnectionServices;
-use super::disconnect::ClosedConnection;
+use super::disconnect::{ClosedConnection, RESET_TIMEOUT};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::discovery::instances;
 use crate::domain::discovery::subscribe::ServiceListener;
@@ -74,7 +74,8 @@ pub(super) fn clean_up(server: &Server, connection: &Connection) {
     let closed = ClosedConnection {
         sdk: connection.setup().map_or("", |setup| &setup.version),
         age: connection.opened_at.elapsed(),
-        is_sent_away: connection.moving_since().is_some(),
+        is_sent_away: connection.moving_since().is_some()
+            || services.redirected_at.is_some_and(|at| at.elapsed() < RESET_TIMEOUT),
         // An idle naming client may have logged in with a new credential without sending it yet.
         must_authenticate: matches!(
             reason,

@@ -216,7 +216,8 @@ impl PushSource for PushLookup<'_> {
             |services: &mut ConnectionServices| services.subscription_filter(service).cloned();
         let filter = self.connection.with_services(lookup)??;
         let service = self.connection.caller().authorize(service.clone()).ok()?;
-        Some(self.server.app.naming.info_for_push(&service, ListFormat::Grpc, &filter))
+        let naming = &self.server.app.naming;
+        naming.admits_push().then(|| naming.info_for_push(&service, ListFormat::Grpc, &filter))
     }
 }
 

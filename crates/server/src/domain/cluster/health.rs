@@ -95,7 +95,7 @@ impl AlarmCode {
             AlarmKind::Disk | AlarmKind::LogMissing => Self::DiskFailing,
             AlarmKind::LogDamaged => Self::LogDamaged,
             AlarmKind::Diverged(_) => Self::DataDiverged,
-            AlarmKind::BrokenLink(_) => Self::BrokenLink,
+            AlarmKind::BrokenLink(_) | AlarmKind::InstanceTransfer(_) => Self::BrokenLink,
             AlarmKind::Store => Self::StoreFailing,
             AlarmKind::KeptStore => Self::StoreKept,
             AlarmKind::DataQuota => Self::DataQuota,
@@ -185,9 +185,9 @@ pub(crate) fn health(node: &Node, detail: AlarmDetail) -> ClusterHealth {
     for (kind, alarm) in node.alarms_by_kind() {
         let Some(code) = AlarmCode::new(&kind, quorum) else { continue };
         let subject = visible.clone().filter(|it| {
-            use AlarmKind::{BrokenLink, Diverged, Learner, MemberRejected};
-            [MemberRejected(it.id), Learner(it.id), Diverged(it.id), BrokenLink(it.id)]
-                .contains(&kind)
+            use AlarmKind::{BrokenLink, Diverged, InstanceTransfer, Learner, MemberRejected};
+            let kinds = [MemberRejected, Learner, Diverged, BrokenLink, InstanceTransfer];
+            kinds.iter().any(|for_member| for_member(it.id) == kind)
         });
         let nodes = subject.map(|it| it.member.http.clone()).collect();
         let message = (detail == AlarmDetail::AddressesAndMessages).then(|| alarm.to_string());

@@ -150,10 +150,10 @@ pub(crate) async fn deregister_at(
     {
         return Ok(());
     }
-    node.wait_for_instance_sync(deadline).await;
     let client = ClientId::for_address(&address.ip, address.port);
     let is_known = || node.naming().owner_set(key, &client).is_some();
-    if !is_known() {
+    if !is_known() || !node.is_current() {
+        node.require_instance_lists(deadline).await.map_err(OperationError::Read)?;
         node.catch_up_with_instances().await;
     }
     let was_known = is_known();
@@ -253,7 +253,7 @@ impl StaleOverrides {
         deadline: Instant,
     ) {
         let Self(mut overrides) = self;
-        if overrides.is_empty() {
+        if overrides.is_empty() || !node.has_instance_lists() {
             return;
         }
         let orphaned: BTreeSet<_> = orphaned_overrides(node, key).into_iter().collect();
@@ -289,7 +289,7 @@ pub(super) async fn wait_for_registrations(
     deadline: Instant,
 ) -> Result<(), OperationError> {
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
-    node.wait_for_instance_sync(deadline).await;
+    node.require_instance_lists(deadline).await.map_err(OperationError::Read)?;
     drop(timeout_at(deadline, node.catch_up_with_instances()).await);
     Ok(())
 }

@@ -43,7 +43,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        if !naming.is_synced() {
+        if !naming.node.has_instance_lists() {
             continue;
         }
         let services = assigned_services(&naming);

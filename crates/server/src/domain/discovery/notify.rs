@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::naming::ServiceKey;
+use quorate_core::naming::registry::ChangedServices;
 use tokio::time::{Instant, sleep_until};
 
 use super::state::Naming;
@@ -68,9 +69,14 @@ pub(crate) async fn run_notifications(naming: Arc<Naming>) {
         let changed = tokio::select! {
             changed = registry.changed() => changed,
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
-                Default::default()
+                ChangedServices::default()
+            }
+            () = naming.withheld_push.notified() => {
+                ChangedServices { any: true, ..ChangedServices::default() }
             }
         };
+        // The registry collects the further changes meanwhile.
+        naming.node.instance_lists_served().await;
         if changed.any {
             naming.feed.record_all();
             naming.invalidations.record(InvalidationSubject::Services);

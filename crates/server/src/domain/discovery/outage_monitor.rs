@@ -94,11 +94,11 @@ pub(crate) async fn run(naming: Arc<Naming>) {
     let mut expired_at = Instant::now();
     loop {
         sleep(CHECK_INTERVAL).await;
-        if !node.is_initial_sync_done() || !node.is_current() || node.staleness().is_some() {
+        if !node.has_instance_lists() || !node.is_current() || node.staleness().is_some() {
             // The instance lists may be wrong, so this time does not count toward the debounce.
             monitor.unannounced.clear();
         }
-        if !node.is_initial_sync_done() {
+        if !node.has_instance_lists() {
             continue;
         }
         let is_leader = node.is_leader();

@@ -14,6 +14,7 @@ use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_core::watch::KeyFeed;
 use quorate_raft::node::Node;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::health_check::schedule::Schedule;
@@ -66,6 +67,8 @@ pub(crate) struct Naming {
     pub(super) pending_outages: Mutex<BTreeMap<ServiceKey, Outage>>,
     pub(super) unregistered_ends: UnregisteredEnds,
     is_stopping: AtomicBool,
+    /// Signaled when a push is withheld because the instance lists are incomplete.
+    pub(super) withheld_push: Notify,
 }
 
 impl Naming {
@@ -98,6 +101,7 @@ impl Naming {
             pending_outages: Mutex::default(),
             unregistered_ends: UnregisteredEnds::default(),
             is_stopping: AtomicBool::new(false),
+            withheld_push: Notify::new(),
         }
     }
 
@@ -124,14 +128,14 @@ impl Naming {
         Instant::now() + self.settings.deadline
     }
 
-    pub(crate) fn is_synced(&self) -> bool {
-        self.node.is_initial_sync_done()
-    }
-
-    /// Waits until this node has received the other nodes' ephemeral instances, or until the
-    /// deadline. Just after startup, its instance lists can be incomplete.
-    pub(crate) async fn wait_for_sync(&self, deadline: Instant) {
-        self.node.wait_for_instance_sync(deadline).await;
+    /// Returns whether a list may be pushed now. If not, all subscribers are notified again when the
+    /// lists are complete.
+    pub(crate) fn admits_push(&self) -> bool {
+        let has_lists = self.node.has_instance_lists();
+        if !has_lists {
+            self.withheld_push.notify_one();
+        }
+        has_lists
     }
 
     /// Prepares for shutdown, so that closing this node's client connections does not deregister

@@ -183,6 +183,7 @@ async fn open() -> UdpSocket {
 
 async fn execute_step(naming: &Naming, socket: &UdpSocket, lease_key: &LeaseKey, step: LeaseStep) {
     match step {
+        LeaseStep::Send { .. } if !naming.admits_push() => {}
         LeaseStep::Send { id, list } => {
             let filter = InstanceFilter { clusters: list.clusters, healthy_only: false };
             // No authorization check is needed: the client was authorized when it requested the

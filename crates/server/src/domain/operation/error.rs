@@ -363,6 +363,7 @@ fn read_message(cause: &ReadError) -> String {
         ReadError::Behind { requested: required, applied, .. } => {
             format!("revision {required} not reached: this node has applied revision {applied}")
         }
+        ReadError::IncompleteLists => format!("{cause}; try again later, or use another node"),
         ReadError::Stopped => "node is stopping".to_owned(),
     }
 }

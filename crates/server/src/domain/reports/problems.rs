@@ -64,7 +64,7 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
 
     let ProblemQuery { node, viewer, .. } = *query;
     let mut report = ProblemReport::default();
-    if !query.serves_data || Quorum::new(&node.status()).is_stale {
+    if !query.serves_data || !node.has_instance_lists() || Quorum::new(&node.status()).is_stale {
         report.add_gap(GapReason::Stale, &[Services, Clients, Rollouts, Backups, Webhooks]);
     }
     if !query.serves_data {

@@ -231,10 +231,9 @@ impl McpRegistryHandler {
         if !app.node.may_serve() {
             return Err(McpRegistryError::Unavailable);
         }
-        if !app.node.has_started() {
+        if !app.node.has_started() || app.require_instance_lists().await.is_err() {
             return Err(McpRegistryError::Starting);
         }
-        app.naming.wait_for_sync(app.deadline()).await;
         let read = app.scan_blocking(&self.reads, move |app, cancellation| {
             let namespaces = app.ai_settings.registry.iter().flat_map(|it| &it.namespaces);
             route.respond(&McpCatalog::new(&app.ai, namespaces), &query, cancellation)

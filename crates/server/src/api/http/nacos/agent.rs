@@ -96,7 +96,7 @@ async fn get(request: &AiRequest) -> Result<Response, ApiError> {
         registration_type: registration_type(request)?,
         client: &client,
     };
-    app.naming.wait_for_sync(app.deadline()).await;
+    app.require_instance_lists().await?;
     Ok(success(query::card(&app.node, &name, query)?))
 }
 

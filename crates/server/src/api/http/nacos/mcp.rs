@@ -105,7 +105,7 @@ async fn get(request: &AiRequest) -> Result<Response, ApiError> {
     let id = optional(request, "mcpId")?;
     let version = optional(request, "version")?;
     let name = authorized_name(request, id.as_deref())?;
-    app.naming.wait_for_sync(app.deadline()).await;
+    app.require_instance_lists().await?;
     let detail = query::get_by_id(&app.ai, &name, id.as_deref(), version.as_deref())?;
     let has_health = request.flag("withHealth", false)?;
     let bytes = detail.parsed_specification_bytes();

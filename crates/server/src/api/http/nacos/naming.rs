@@ -82,7 +82,7 @@ impl NamingRequest {
         let operation = self.route.operation;
         let handler: fn(&Self) -> _ =
             if matches!(operation, NamingOperation::List | NamingOperation::Hosts) {
-                self.app.naming.is_synced().then_some(queries::list)?
+                self.app.node.has_instance_lists().then_some(queries::list)?
             } else {
                 (operation == NamingOperation::Beat && !has_body).then_some(instances::beat)?
             };
@@ -102,9 +102,6 @@ impl NamingRequest {
             Ok(buffered) => buffered,
             Err(rejection) => return *rejection,
         };
-        if self.route.reads_services() {
-            self.app.naming.wait_for_sync(self.app.deadline()).await;
-        }
         let request = Arc::new(self);
         let result = Self::run(&request).await;
         let mut response = result.unwrap_or_else(|error| request.render_error(error));
@@ -145,6 +142,9 @@ impl NamingRequest {
     }
 
     async fn run(self: &Arc<Self>) -> Result<Response, ApiError> {
+        if self.route.needs_instance_lists() {
+            self.app.require_instance_lists().await?;
+        }
         match self.route.operation {
             NamingOperation::Register => instances::register(self).await,
             NamingOperation::RegisterOrBeat => instances::register_or_beat(self).await,

@@ -8,7 +8,7 @@ use quorate_core::naming::{Instance, ServiceKey};
 use serde::Serialize;
 
 use crate::api::http::response::budget::reserve_instances;
-use crate::api::http::response::{JSON, Response, STARTING, failed, json, unavailable};
+use crate::api::http::response::{JSON, Response, failed, json, unavailable};
 use crate::api::state::App;
 use crate::auth::Caller;
 use crate::codec::form::decode;
@@ -63,11 +63,10 @@ fn group(service: &ServiceKey, instance: &Instance) -> TargetGroup {
 
 /// Lists instances regardless of health, because Prometheus checks its targets itself.
 pub(in crate::api::http) async fn handle(app: App, caller: Caller, path: String) -> Response {
-    app.naming.wait_for_sync(app.deadline()).await;
-    if !app.naming.is_synced() {
+    if let Err(failure) = app.require_instance_lists().await {
         // Return an error rather than an incomplete list. Prometheus keeps its targets after an
         // error, but drops those that a list omits.
-        return unavailable(STARTING);
+        return failed(&failure);
     }
     // Escape `+` before decoding, because in a path it is a literal plus sign and not a space.
     let decoded = |part: &str| match decode(part.replace('+', "%2B").as_bytes()) {

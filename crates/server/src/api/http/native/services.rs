@@ -59,6 +59,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ServiceLis
         skip,
         limit: max,
     };
+    request.app.require_instance_lists().await.map_err(|failure| failed(&failure))?;
     let found = request
         .scan(move |app, cancellation| search::find(&app.naming, &caller, &filter, cancellation))
         .await?;
@@ -150,6 +151,7 @@ pub(crate) async fn instances(request: NativeRequest) -> NativeResult<Json<Insta
         skip,
         limit,
     };
+    app.require_instance_lists().await.map_err(|failure| failed(&failure))?;
     let found = search::instances(&app.naming, &key, &filter);
     let Some((service, ListSlice { total, items, next })) = found else {
         return Err(not_found(&request, &key).await);
@@ -191,6 +193,7 @@ pub(crate) async fn events(request: NativeRequest) -> NativeResult<Json<ServiceE
         since.transpose().map_err(|error| bad_request(&format!("invalid since: {error}")))?;
     let since_ms = since.map_or(0, time::ZonedTime::unix_ms);
     let limit = parameters.number("limit", DEFAULT_LISTED_EVENTS, MAX_LISTED_EVENTS)?;
+    request.app.require_instance_lists().await.map_err(|failure| failed(&failure))?;
     match timeline::list(&request.app.naming, caller, &key, since_ms, limit).await {
         Some(list) => request.reply(&list),
         None => Err(not_found(&request, &key).await),

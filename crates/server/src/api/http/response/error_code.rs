@@ -98,7 +98,9 @@ impl ApiErrorCode {
     pub(crate) const fn for_read(cause: &ReadError) -> Self {
         match cause {
             ReadError::NoLeader { .. } => Self::NoLeader,
-            ReadError::Behind { .. } | ReadError::Stopped => Self::Unavailable,
+            ReadError::Behind { .. } | ReadError::IncompleteLists | ReadError::Stopped => {
+                Self::Unavailable
+            }
         }
     }
 

@@ -131,9 +131,19 @@ pub(crate) struct NamingRoute {
 }
 
 impl NamingRoute {
-    /// Returns whether the response depends on the instances of all nodes, so that a starting node
-    /// must synchronize first.
-    pub(super) const fn reads_services(self) -> bool {
+    /// Returns whether the result depends on the instances of all nodes.
+    pub(super) const fn needs_instance_lists(self) -> bool {
+        let edits_listed = matches!(
+            self.operation,
+            NamingOperation::Update
+                | NamingOperation::Patch
+                | NamingOperation::PutMetadata
+                | NamingOperation::RemoveMetadata
+                | NamingOperation::CreateService
+                | NamingOperation::RemoveService
+                | NamingOperation::UpdateService
+                | NamingOperation::SetCluster
+        );
         let affects_server = matches!(
             self.operation,
             NamingOperation::SelectorTypes
@@ -146,7 +156,7 @@ impl NamingRoute {
                 | NamingOperation::MemberStatus
                 | NamingOperation::Unknown
         );
-        !self.writes && !affects_server
+        edits_listed || !self.writes && !affects_server
     }
 
     /// Returns whether the route requires a local request or a permission even when access control

@@ -33,7 +33,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<LiveEndpoi
     })?;
     let synced = await_consistency(&app.node, consistency, app.deadline()).await;
     synced.map_err(|failure| ai_failed(failure.into()))?;
-    app.naming.wait_for_sync(app.deadline()).await;
+    app.require_instance_lists().await.map_err(|failure| ai_failed(failure.into()))?;
     let revision = app.node.store().revision();
     let version = Some(&*version).filter(|version| !version.is_empty());
     let endpoints = query::endpoints(&app.node, &name, version).map_err(ai_failed)?;

@@ -5,6 +5,7 @@
 //! because the maps are persistent data structures.
 
 mod active_key;
+mod change_feed;
 pub mod disk;
 mod history_entry;
 mod id_map;
@@ -27,6 +28,7 @@ use crate::model::kv::KvKey;
 use crate::time::{LogTime, Revision};
 
 pub use active_key::activate_key;
+pub use change_feed::{ChangeBatch, ChangeFeed, ChangeSummary};
 pub use history_entry::{HistoryEntry, HistoryReadError};
 pub use state::{
     Applied, DataGrowth, GrowthKind, HistoryLoss, HistoryMeasure, KvSnapshot, RowChange, State,
@@ -38,6 +40,7 @@ pub use state::{
 pub struct Store {
     state: RwLock<State>,
     auth_generation: AtomicU64,
+    change_feed: ChangeFeed,
 }
 
 /// The version of a config that a particular client receives.
@@ -145,8 +148,14 @@ impl PreparedProposal {
 impl Store {
     /// Creates a store from a loaded state.
     #[must_use]
-    pub const fn new(state: State) -> Self {
-        Self { state: RwLock::new(state), auth_generation: AtomicU64::new(0) }
+    pub fn new(state: State) -> Self {
+        Self { state: RwLock::new(state), ..Self::default() }
+    }
+
+    /// Returns the queue of applied config changes.
+    #[must_use]
+    pub const fn change_feed(&self) -> &ChangeFeed {
+        &self.change_feed
     }
 
     /// Returns a config's formal (non-gray) entry, if any, and this node's applied revision.
@@ -298,13 +307,15 @@ impl Store {
     pub fn apply(&self) -> Apply<'_> {
         let state = self.state.write();
         let level = state.header().cluster.feature_level;
-        Apply { state, touched: BTreeSet::new(), auth_generation: &self.auth_generation, level }
+        let Self { auth_generation, change_feed, .. } = self;
+        Apply { state, touched: BTreeSet::new(), auth_generation, change_feed, level }
     }
 
     /// Replaces the state, as when installing a snapshot, and returns the old state.
     pub fn replace(&self, state: State) -> State {
         let before = std::mem::replace(&mut *self.state.write(), state);
         self.auth_generation.fetch_add(1, Ordering::AcqRel);
+        self.change_feed.notify_replaced();
         before
     }
 }
@@ -316,6 +327,7 @@ pub struct Apply<'a> {
     /// The IDs of the proposing nodes (origins) whose cached replies changed.
     touched: BTreeSet<u64>,
     auth_generation: &'a AtomicU64,
+    change_feed: &'a ChangeFeed,
     /// The feature level last seen by this guard. A change of level increments `auth_generation`.
     level: u32,
 }
@@ -328,6 +340,7 @@ impl Apply<'_> {
         }
         let applied = self.state.apply(revision, proposal);
         self.bump_auth_generation(&applied);
+        self.change_feed.record(&applied.changes);
         applied
     }
 
@@ -343,6 +356,7 @@ impl Apply<'_> {
         }
         let applied = self.state.apply_prepared(revision, &proposal, prepared_configs);
         self.bump_auth_generation(&applied);
+        self.change_feed.record(&applied.changes);
         applied
     }
 

@@ -1,18 +1,22 @@
 //! The audit log. Logins, denials and operator actions are written to files on the node that
 //! handled the request. Access control changes are written to the replicated state, in the same
-//! transaction as the change ([`replicated`]). Both logs are hash chains ([`chain`]), and each node
-//! replicates a checkpoint of its chain.
+//! transaction as the change ([`replicated`]). Every node writes the config [`changes`] to a second
+//! set of files. All are hash chains ([`chain`]), and each node replicates checkpoints of its own.
 //!
 //! [`writer`] appends to the node's [`files`], and [`reader`] reads them.
 
 pub mod chain;
+pub(crate) mod changes;
 mod files;
 pub(crate) mod paging;
 pub(crate) mod reader;
 pub(crate) mod replicated;
 mod writer;
 
+use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 
 use prometheus_client::metrics::counter::Counter;
 use quorate_raft::node::Node;
@@ -20,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use self::chain::ChainHead;
+use self::changes::recorder::{ChangeRecorder, RecorderTask};
 use self::files::RotatingLog;
 use self::writer::{AuditWriter, WriterTask};
 use crate::codec::name_filter;
@@ -28,7 +33,7 @@ use crate::platform::clock;
 /// Capacity of the event queue. Further events are dropped and counted.
 const QUEUE_CAPACITY: usize = 4096;
 /// Maximum stored length of a client-supplied string, in characters.
-const MAX_FIELD_CHARS: usize = 300;
+pub(crate) const MAX_FIELD_CHARS: usize = 300;
 
 /// The user and client that caused an audit event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -68,8 +73,15 @@ pub enum Outcome {
 pub struct AuditEvent {
     #[serde(flatten)]
     pub actor: Actor,
+    /// What was attempted, such as publish or rollout approve.
     pub action: String,
     pub resource: String,
+    /// Further parameters of the request, as name=value pairs.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub details: String,
+    /// The method and path of an administrative request.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub route: String,
     pub outcome: Outcome,
 }
 
@@ -77,9 +89,14 @@ impl AuditEvent {
     /// Truncates the client-supplied strings.
     pub(crate) fn truncated(mut self) -> Self {
         let Self {
-            actor: Actor { user, credential: _, address, client }, action, resource, ..
+            actor: Actor { user, credential: _, address, client },
+            action,
+            resource,
+            details,
+            route,
+            outcome: _,
         } = &mut self;
-        for text in [user, address, client, action, resource] {
+        for text in [user, address, client, action, resource, details, route] {
             if let Some((end, _)) = text.char_indices().nth(MAX_FIELD_CHARS) {
                 text.truncate(end);
             }
@@ -102,7 +119,6 @@ pub struct AuditRecord {
     /// Number of identical events within a minute.
     pub count: u64,
     /// Set if a configuration change applied only to this gray release.
-    // It is taken from the config history and is never stored in the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gray_name: Option<String>,
 }
@@ -118,14 +134,18 @@ pub(crate) struct AuditFilter {
     /// ignore this field and the following ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) until_ms: Option<u64>,
-    /// A lowercase [`name_filter`] pattern that the record's action must match.
+    /// A lowercase [`name_filter`] pattern that the record's action or route must match.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) action: String,
-    /// A lowercase [`name_filter`] pattern that the record's resource must match.
+    /// A lowercase [`name_filter`] pattern that the record's resource or details must match.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) resource: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<Outcome>,
+    /// Whether a node also searches its config changes. Releases up to 0.8 neither send nor
+    /// understand this, and list config changes only from their history.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) with_changes: bool,
 }
 
 impl AuditFilter {
@@ -134,17 +154,28 @@ impl AuditFilter {
             && self.matches_ignoring_user(record)
     }
 
+    /// Returns false if the outcome or the action rules out every config change.
+    pub(crate) fn may_match_changes(&self) -> bool {
+        !self.is_refused
+            && self.outcome.is_none_or(|outcome| outcome == Outcome::Done)
+            && changes::ACTIONS.iter().any(|action| name_filter::matches(&self.action, action))
+    }
+
     pub(crate) fn matches_ignoring_user(&self, record: &AuditRecord) -> bool {
-        let AuditEvent { action, resource, outcome, .. } = &record.event;
+        let AuditEvent { action, resource, details, route, outcome, actor: _ } = &record.event;
+        let matches = |filter: &str, text: &str, other: &str| {
+            name_filter::matches(filter, text)
+                || (!other.is_empty() && name_filter::matches(filter, other))
+        };
         (self.since_ms..=self.until_ms.unwrap_or(u64::MAX)).contains(&record.time_ms)
             && (!self.is_refused || matches!(outcome, Outcome::Refused | Outcome::Observed))
             && self.outcome.is_none_or(|requested| requested == *outcome)
-            && name_filter::matches(&self.action, action)
-            && name_filter::matches(&self.resource, resource)
+            && matches(&self.action, action, route)
+            && matches(&self.resource, resource, details)
     }
 }
 
-/// Retention limits of the audit files.
+/// Retention limits of each [`FileChain`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AuditRetention {
     /// Maximum number of files. 0 disables the log.
@@ -153,19 +184,39 @@ pub(crate) struct AuditRetention {
     pub(crate) bytes: u64,
 }
 
+/// One of a node's two sets of files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileChain {
+    /// Logins, denials and operator actions.
+    Events,
+    ConfigChanges,
+}
+
+impl FileChain {
+    pub(crate) const ALL: [Self; 2] = [Self::Events, Self::ConfigChanges];
+}
+
 /// Handle to this node's audit files.
 #[derive(Debug, Default)]
 pub(crate) struct AuditLog {
-    /// `None` if the log is disabled.
+    /// `None` if the log is disabled, like `recorder`.
     writer: Option<mpsc::Sender<WriterTask>>,
+    recorder: Option<SyncSender<RecorderTask>>,
     dropped: Counter,
-    pub(crate) directory: PathBuf,
+    directory: PathBuf,
     /// This node's ID, in hexadecimal.
     pub(crate) node: String,
 }
 
+fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+    spawned.map(drop).inspect_err(|error| {
+        tracing::error!(%error, "cannot start the audit log writer; audit events will not be recorded")
+    })
+}
+
 impl AuditLog {
-    /// Starts the writer thread. `dropped` counts the dropped events.
+    /// Starts the threads that write the files. `dropped` counts the dropped events.
     pub(crate) fn open(
         directory: PathBuf,
         retention: AuditRetention,
@@ -173,23 +224,31 @@ impl AuditLog {
         dropped: Counter,
     ) -> Self {
         let id = format!("{:016x}", node.id());
-        let checkpoint = node.store().with_state(|state| replicated::checkpoint(state, &id));
-        let mut audit = Self { writer: None, dropped: dropped.clone(), directory, node: id };
+        let audit = Self { dropped: dropped.clone(), directory, node: id, ..Self::default() };
+        let store = node.store();
         if retention.files == 0 {
+            store.change_feed().close();
             return audit;
         }
-        let (sender, inbox) = mpsc::channel(QUEUE_CAPACITY);
-        let log =
-            RotatingLog::new(audit.directory.clone(), retention, checkpoint.unwrap_or_default());
-        let writer = AuditWriter::new(log, audit.node.clone(), dropped);
-        let thread = std::thread::Builder::new().name("audit".to_owned());
-        match thread.spawn(move || writer.run(inbox)) {
-            Ok(_) => audit.writer = Some(sender),
-            Err(error) => {
-                tracing::error!(%error, "cannot start the audit log writer; audit events will not be recorded")
-            }
+        let [events, changes] = FileChain::ALL.map(|chain| {
+            let checkpoint = store.with_state(|it| replicated::checkpoint(it, &audit.node, chain));
+            RotatingLog::new(audit.directory(chain), retention, checkpoint.unwrap_or_default())
+        });
+        let (events_sender, inbox) = mpsc::channel(QUEUE_CAPACITY);
+        let writer = AuditWriter::new(events, audit.node.clone(), dropped.clone());
+        let (recorder, changes_sender) = ChangeRecorder::new(changes, Arc::clone(store), dropped);
+        Self {
+            writer: spawn("audit", || writer.run(inbox)).ok().map(|()| events_sender),
+            recorder: spawn("audit-changes", || recorder.run()).ok().map(|()| changes_sender),
+            ..audit
         }
-        audit
+    }
+
+    pub(crate) fn directory(&self, chain: FileChain) -> PathBuf {
+        match chain {
+            FileChain::Events => self.directory.clone(),
+            FileChain::ConfigChanges => self.directory.join(changes::DIRECTORY),
+        }
     }
 
     /// Queues an event without blocking.
@@ -200,12 +259,21 @@ impl AuditLog {
         }
     }
 
-    /// Waits until all queued events are durable, and returns the head of the chain. Returns `None`
-    /// if the log is disabled or cannot be synced.
-    pub(crate) async fn flush(&self) -> Option<ChainHead> {
-        let (response, flush) = oneshot::channel();
-        self.writer.as_ref()?.send(WriterTask::Sync(response)).await.ok()?;
-        flush.await.ok().flatten()
+    /// Waits until all queued events and changes are durable, and returns the head of each chain
+    /// that is enabled and could be synced.
+    pub(crate) async fn flush(&self) -> Vec<(FileChain, ChainHead)> {
+        let events = async {
+            let (response, head) = oneshot::channel();
+            self.writer.as_ref()?.send(WriterTask::Sync(response)).await.ok()?;
+            Some((FileChain::Events, head.await.ok()??))
+        };
+        let changes = async {
+            let (response, head) = oneshot::channel();
+            self.recorder.as_ref()?.try_send(RecorderTask::Sync(response)).ok()?;
+            Some((FileChain::ConfigChanges, head.await.ok()??))
+        };
+        let (events, changes) = tokio::join!(events, changes);
+        events.into_iter().chain(changes).collect()
     }
 
     /// Ends the current one-minute window in which identical events are aggregated.

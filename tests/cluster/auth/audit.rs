@@ -1,9 +1,11 @@
 //! The audit log: what it records, and tamper detection.
 
+mod changes;
+
 use std::fs;
 use std::path::PathBuf;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::fixture::{AuthCluster, PASSWORD, admin_command, admin_ok, config_path, log_in};
 use crate::harness::{READY_TIMEOUT, wait_until};
@@ -42,7 +44,7 @@ async fn audit_lists_actions_from_all_nodes() {
         ("", "login", "dev", "refused"),
         ("dev", "read", "prod:orders:config/app.yml", "refused"),
         ("nacos", "publish", "prod:orders:config/app.yml", "done"),
-        ("nacos", "POST /nacos/v1/console/namespaces", "customNamespaceId=n1", "done"),
+        ("nacos", "namespace create", "namespace n1", "done"),
         ("", "start", env!("CARGO_PKG_VERSION"), "done"),
     ] {
         let row = [user, action, resource, outcome].map(str::to_owned);
@@ -69,6 +71,75 @@ async fn audit_lists_actions_from_all_nodes() {
     auth_cluster.assert_denied("dev", "GET", "/quorate/v1/audit", "authorization failed").await;
 }
 
+#[tokio::test]
+async fn audit_names_action_and_resource_and_filters_by_route() {
+    let auth = AuthCluster::start(1).await;
+    let cluster = &auth.cluster;
+    let send = async |method: &str, path: &str, body: Value| {
+        let headers = [("accessToken", auth.token("nacos")), ("Content-Type", "application/json")];
+        let response =
+            cluster.client(0).send_bytes(method, path, &headers, body.to_string().into());
+        let response = response.await.unwrap();
+        assert!(response.status < 300, "{path}: {response:?}");
+        serde_json::from_slice::<Value>(&response.body).unwrap_or_default()
+    };
+    let instance = "/nacos/v1/ns/instance?serviceName=g@@web&namespaceId=dev&ip=127.0.0.1&port=9";
+    send("POST", instance, Value::Null).await;
+    send("PUT", &format!("{instance}&weight=3"), Value::Null).await;
+    let publish = json!({"namespace": "dev", "group": "g", "dataId": "a", "content": "2"});
+    let rollout = json!({"changes": [{"publish": publish}]});
+    let id = send("POST", "/quorate/v1/rollouts", rollout).await["id"].clone();
+    send("POST", "/quorate/v1/freezes", json!({"namespace": "qa", "durationMs": 60_000})).await;
+    send("GET", "/nacos/v1/cs/configs?export=true&tenant=prod", Value::Null).await;
+    let source =
+        send("GET", &format!("{}&show=all", config_path("prod", "other")), Value::Null).await;
+    let clone = "/nacos/v1/cs/configs?clone=true&tenant=public";
+    send("POST", clone, json!([{"cfgId": source["id"]}])).await;
+    // Nacos reports this failure with status 200.
+    send("POST", clone, json!([])).await;
+    send("POST", "/quorate/v1/access", json!({"addToken": {"name": "dev", "seconds": 60}})).await;
+    let access = send("GET", "/quorate/v1/access", Value::Null).await;
+    let token = access["tokens"][0]["id"].as_str().unwrap_or_else(|| panic!("{access}"));
+    send("POST", "/quorate/v1/access", json!({"revokeToken": {"id": token}})).await;
+    let home = tempfile::tempdir().unwrap();
+    let server = format!("http://{}", cluster.client(0).address());
+    let export =
+        ["config", "export", home.path().to_str().unwrap(), "-n", "dev", "--server", &server];
+    let login = [("QUORATE_TOKEN", auth.token("dev"))];
+    crate::harness::quorate_with(&export, &login, "").await.expect_success();
+    send("GET", "/quorate/v1/configs", Value::Null).await;
+
+    let records = audit_records(&auth, &[]).await;
+    for row in [
+        ["nacos", "instance update", "dev:g:naming/web", "done"],
+        ["nacos", "rollout create", &format!("rollout {id}: dev:g:config/a"), "done"],
+        ["nacos", "policy freeze", "namespace qa", "done"],
+        ["nacos", "config export", "prod:orders:config/app.yml, prod:orders:config/other", "done"],
+        ["dev", "config export", "dev:*:config/*", "done"],
+        ["nacos", "config clone", "public:orders:config/other", "done"],
+        ["nacos", "config clone", "public:*:config/*", "failed"],
+        ["nacos", "token revoke", &format!("{token} of dev"), "done"],
+    ] {
+        assert!(records.contains(&row.map(str::to_owned)), "{row:?} in {records:#?}");
+    }
+    assert_eq!(audit_records(&auth, &["--action", "config export"]).await.len(), 2);
+    let by_route = admin_ok(cluster, &["audit", "--action", "PUT /nacos/v1/ns/instance"]).await;
+    assert!(by_route.contains("dev:g:naming/web (ip=127.0.0.1 port=9 weight=3)"), "{by_route}");
+    assert_eq!(by_route.lines().count(), 2, "{by_route}");
+    let by_source = audit_records(&auth, &["--action", "clone", "--resource", "prod:orders"]).await;
+    assert_eq!(by_source.len(), 1, "{by_source:?}");
+}
+
+#[tokio::test]
+async fn repeated_login_is_listed_before_later_removal_of_user() {
+    let auth = AuthCluster::start(1).await;
+    log_in(auth.cluster.client(0), "dev", PASSWORD).await.unwrap();
+    admin_ok(&auth.cluster, &["user", "remove", "dev"]).await;
+    let records = audit_records(&auth, &["--resource", "dev"]).await;
+    let actions = records.iter().filter(|it| it[2] == "dev").map(|it| it[1].as_str());
+    assert_eq!(actions.collect::<Vec<_>>(), ["login", "login", "user remove"]);
+}
+
 /// Check 59 in tests/cluster/README.md.
 #[tokio::test]
 async fn audit_verify_detects_modified_or_deleted_line() {
@@ -89,8 +160,8 @@ async fn audit_verify_detects_modified_or_deleted_line() {
     }
     assert_intact(11).await;
     let directory = auth_cluster.cluster.nodes()[0].data_dir().join("audit");
-    let files: Vec<PathBuf> =
-        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let files: Vec<PathBuf> = paths.filter(|path| path.is_file()).collect();
     let [path] = &files[..] else { panic!("one file: {files:?}") };
     let before = fs::read_to_string(path).unwrap();
     let lines: Vec<&str> = before.lines().collect();
@@ -115,7 +186,7 @@ async fn audit_continues_and_verify_reports_gap_after_file_cleanup() {
     let first = directory.join("0000000000000001.jsonl");
     admin_ok(&auth_cluster.cluster, &["audit", "verify"]).await;
     let content = fs::read_to_string(&first).unwrap();
-    // The config history records publishes, and the files do not.
+    // Publishes have their own files.
     assert!(content.contains(r#""login""#) && !content.contains(r#""publish""#), "{content}");
     fs::remove_file(&first).unwrap();
 

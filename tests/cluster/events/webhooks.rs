@@ -68,7 +68,10 @@ async fn webhook_supports_filters_rotation_skip_and_resume() {
     admin_ok(&cluster, &["endpoint", "rm", "hook"]).await;
     wait_until_eq(false, async || client.metric(LAG_METRIC).await.is_ok()).await;
     let audit = admin_ok(&cluster, &["audit"]).await;
-    assert!(audit.contains("POST /quorate/v1/webhooks/hook/skip"), "{audit}");
+    assert!(
+        audit.lines().any(|it| it.contains("webhook skip") && it.contains("webhook hook")),
+        "{audit}"
+    );
 }
 
 async fn check_filter_and_rotation(cluster: &Cluster, receiver: &WebhookReceiver, secret: &str) {

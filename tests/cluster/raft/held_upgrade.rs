@@ -113,8 +113,11 @@ async fn new_cluster_ignores_hold_and_finish_upgrade_is_authorized_and_audited()
     let expected = format!("nothing to do: the cluster is at feature level {FEATURE_LEVEL}");
     assert!(status == 200 && body.contains(&expected), "{status} {body}");
     wait_until("the audit record", READY_TIMEOUT, async || {
-        let audit = admin_ok(&auth.cluster, &["audit"]).await;
-        audit.lines().any(|it| it.contains(FINISH) && it.contains("nacos")).then_some(())
+        let audit = admin_ok(&auth.cluster, &["audit", "--action", FINISH]).await;
+        audit
+            .lines()
+            .any(|it| it.contains("cluster finish-upgrade") && it.contains("nacos"))
+            .then_some(())
     })
     .await;
 }

@@ -88,7 +88,12 @@ pub(super) fn steps(transcript: &Path) -> Vec<Step> {
 pub(super) fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> {
     match (released, actual) {
         (Value::Object(fields), Value::Object(found)) => fields.iter().find_map(|(name, value)| {
-            let Some(found) = found.get(name) else { return Some(format!(".{name} is missing")) };
+            // The method and path of a request have moved from an audit record's `action` to its `route`.
+            let is_route = name == "action" && value.as_str().is_some_and(|it| it.contains(" /"));
+            let route = found.get("route").filter(|_| is_route);
+            let Some(found) = route.or(found.get(name)) else {
+                return Some(format!(".{name} is missing"));
+            };
             // The number of audit records may exceed the recorded one, because a running node keeps
             // appending to its audit log.
             if name == "records" && value.is_u64() && found.as_u64() >= value.as_u64() {

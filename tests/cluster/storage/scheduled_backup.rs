@@ -223,7 +223,7 @@ async fn backup_routes_check_permissions_and_input() {
     let response = cluster.client(0).post_json(&with_token, r#"{"url":"/x"}"#).await.unwrap();
     assert!(response.status == 400 && response.text().contains("`url`"), "{response:?}");
     let audit = admin_ok(cluster, &["audit"]).await;
-    assert!(audit.contains("POST /quorate/v1/backups"), "{audit}");
+    assert!(audit.contains("backup run"), "{audit}");
 }
 
 #[tokio::test]

@@ -21,6 +21,8 @@ pub(crate) const DIVERGED_FILE: &str = "diverged";
 pub(crate) const CATCH_UP_MARKER: &str = "catching-up";
 /// The store's directory. Its content can be rebuilt from the snapshots and the log.
 const STORE: &str = "sled";
+/// The directory with the audit log's config changes.
+const AUDIT_CHANGES: &str = "audit/changes";
 /// The file with the token signing secret that a node without a cluster secret generates.
 const SECRET: &str = "secret";
 /// The files and subdirectories that hold a cluster's data, and are moved aside when the node joins
@@ -135,10 +137,13 @@ fn is_data_file(name: &OsStr) -> bool {
         && numbers.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-')
 }
 
-/// Returns the node's files in `raft/`, `snapshot/` or `audit/`.
+/// Returns the node's files in `raft/`, `snapshot/` or `audit/`, and the directory `audit/changes/`.
 pub(crate) fn data_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-    Ok(entries.iter().filter(|it| is_data_file(&it.file_name())).map(fs::DirEntry::path).collect())
+    let is_own = |path: &PathBuf| {
+        path.file_name().is_some_and(is_data_file) || path.ends_with(AUDIT_CHANGES)
+    };
+    Ok(entries.iter().map(fs::DirEntry::path).filter(is_own).collect())
 }
 
 /// Returns the entries of `sled/`, which has no files of the operator.
@@ -186,7 +191,9 @@ mod tests {
         for name in own.iter().chain(&foreign) {
             fs::write(audit.join(name), "").unwrap();
         }
+        fs::create_dir(temp_dir.path().join(AUDIT_CHANGES)).unwrap();
         set_aside(temp_dir.path(), &aside, SecretSource::Generated).unwrap();
+        assert!(aside.join(AUDIT_CHANGES).is_dir());
         assert!(own.iter().all(|name| aside.join("audit").join(name).exists()));
         assert!(foreign.iter().all(|name| audit.join(name).exists()));
     }

@@ -4,9 +4,9 @@
 //! `{"chain":"<SHA-256 of the rest>","after":"<chain of the previous line>","number":7,…}`
 
 use aws_lc_rs::digest::{SHA256, digest};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::AuditRecord;
 use crate::codec::hex_and_address::hex;
 
 const LINE_PREFIX: &str = "{\"chain\":\"";
@@ -20,7 +20,7 @@ pub(crate) struct ChainHead {
     pub(crate) chain: String,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 struct ChainLine<R> {
     after: String,
     number: u64,
@@ -28,9 +28,18 @@ struct ChainLine<R> {
     record: R,
 }
 
+/// The fields of a line that verification needs.
+#[derive(Deserialize)]
+struct ChainLink {
+    after: String,
+    number: u64,
+    /// Present in a line that holds config changes.
+    changes: Option<Vec<IgnoredAny>>,
+}
+
 /// Encodes `record` as the line that follows the chain head `at`. Returns that line, without a line
 /// break, and the new head.
-pub(crate) fn append(at: &ChainHead, record: &AuditRecord) -> (String, ChainHead) {
+pub(crate) fn append(at: &ChainHead, record: &impl Serialize) -> (String, ChainHead) {
     let number = at.number + 1;
     let line = ChainLine { after: at.chain.clone(), number, record };
     // Serializing strings and integers cannot fail.
@@ -51,14 +60,15 @@ pub(crate) enum ChainError {
     OutOfSequence,
 }
 
-/// Parses a line and verifies its digest and its link to the previous line.
+/// Parses a line and verifies its digest and its link to the previous line. Returns the number of
+/// records in the line, and the new head.
 ///
 /// # Errors
 /// The line is malformed, modified or out of sequence.
 pub(crate) fn verify_line(
     before: Option<&ChainHead>,
     line: &str,
-) -> Result<(AuditRecord, ChainHead), ChainError> {
+) -> Result<(u64, ChainHead), ChainError> {
     let (chain, rest) = line
         .strip_prefix(LINE_PREFIX)
         .and_then(|rest| rest.split_at_checked(DIGEST_DIGITS))
@@ -67,13 +77,16 @@ pub(crate) fn verify_line(
     if hex(digest(&SHA256, body.as_bytes()).as_ref()) != chain {
         return Err(ChainError::Modified);
     }
-    let ChainLine { after, number, record } =
+    let ChainLink { after, number, changes } =
         serde_json::from_str(&body).map_err(|_| ChainError::Modified)?;
     match before {
         Some(before) if before.number + 1 != number || before.chain != after => {
             Err(ChainError::OutOfSequence)
         }
-        _ => Ok((record, ChainHead { number, chain: chain.to_owned() })),
+        _ => Ok((
+            changes.map_or(1, |it| it.len() as u64),
+            ChainHead { number, chain: chain.to_owned() },
+        )),
     }
 }
 
@@ -88,7 +101,7 @@ pub struct ChainCheck {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::{Actor, AuditEvent};
+    use super::super::{Actor, AuditEvent, AuditRecord};
     use super::*;
 
     pub(in crate::audit) fn record(time_ms: u64, user: &str) -> AuditRecord {
@@ -102,8 +115,8 @@ pub(super) mod tests {
         let (first, at) = append(&ChainHead::default(), &record(1, "a"));
         let (second, end) = append(&at, &record(2, "\"}{\n"));
         let (third, _) = append(&end, &record(3, "c"));
-        assert_eq!(verify_line(None, &first).unwrap(), (record(1, "a"), at.clone()));
-        assert_eq!(verify_line(Some(&at), &second).unwrap(), (record(2, "\"}{\n"), end.clone()));
+        assert_eq!(verify_line(None, &first).unwrap(), (1, at.clone()));
+        assert_eq!(verify_line(Some(&at), &second).unwrap(), (1, end.clone()));
         assert!(!second.contains('\n'));
         assert_eq!(verify_line(Some(&at), &third), Err(ChainError::OutOfSequence));
         assert!(verify_line(Some(&end), &second).is_err());

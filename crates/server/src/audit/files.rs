@@ -9,12 +9,13 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_core::file_io::{create_subdir, is_at_path};
+use serde::Serialize;
 
 use super::chain::{self, ChainHead};
-use super::{AuditRecord, AuditRetention, reader};
+use super::{AuditRetention, reader};
 
 /// Number of bytes read from the end of an audit file to find its last line. Every line is shorter.
-const TAIL_BYTES: u64 = 64 * 1024;
+const TAIL_BYTES: u64 = 256 * 1024;
 
 /// The rotating set of audit files.
 pub(super) struct RotatingLog {
@@ -50,7 +51,7 @@ impl RotatingLog {
         Self { directory, retention, checkpoint, head: ChainHead::default(), current: None }
     }
 
-    pub(super) fn append(&mut self, record: &AuditRecord) -> io::Result<()> {
+    pub(super) fn append(&mut self, record: &impl Serialize) -> io::Result<()> {
         let mut current = self.take_current()?;
         let (mut line, end) = chain::append(&self.head, record);
         line.push('\n');

@@ -2,7 +2,44 @@
 
 use std::fmt;
 
-use super::AuditRecord;
+use super::{AuditFilter, AuditRecord};
+
+/// Maximum number of records in a response.
+pub(crate) const MAX_RECORDS: usize = 10_000;
+
+/// The limits on what one query reads from a source of records, newest first.
+pub(crate) struct ScanBudget {
+    records_left: usize,
+    cost_left: usize,
+    until_ms: Option<u64>,
+    /// The number of records that may still exceed the limits.
+    overrun_left: usize,
+}
+
+impl ScanBudget {
+    pub(crate) const fn new(filter: &AuditFilter, records: usize, cost: usize) -> Self {
+        Self {
+            records_left: records,
+            cost_left: cost,
+            until_ms: filter.until_ms,
+            overrun_left: MAX_RECORDS,
+        }
+    }
+
+    /// Accounts for a record, and returns false if the scan must stop before it. A scan completes
+    /// the millisecond at which it starts, because a cursor cannot resume inside one.
+    pub(crate) fn spend(&mut self, time_ms: u64, records: usize, cost: usize) -> bool {
+        if self.records_left == 0 || self.cost_left == 0 {
+            if self.until_ms != Some(time_ms) || self.overrun_left == 0 {
+                return false;
+            }
+            self.overrun_left -= 1;
+        }
+        self.records_left = self.records_left.saturating_sub(records);
+        self.cost_left = self.cost_left.saturating_sub(cost);
+        true
+    }
+}
 
 /// The position at which a page starts. The page continues with the records at or before `time_ms`.
 /// Of those at exactly `time_ms`, it omits the newest `skip`, which earlier pages have returned.

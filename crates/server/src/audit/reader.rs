@@ -1,6 +1,5 @@
 //! Reads a node's audit files. Each file is named after the number of its first record.
 
-use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -9,6 +8,9 @@ use super::chain::{self, ChainCheck, ChainHead};
 use super::{AuditFilter, AuditRecord};
 
 const EXTENSION: &str = ".jsonl";
+/// Maximum time by which a record can be older than the one before it. The repeats of an event have
+/// the time of the last one, and are written when their one-minute window ends.
+const MAX_DISORDER_MS: u64 = 2 * 60 * 1000;
 
 /// Returns the path of the file that starts with record `number`.
 pub(super) fn path(directory: &Path, number: u64) -> PathBuf {
@@ -30,7 +32,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
 }
 
 /// Like [`list`], but treats a missing directory as empty.
-fn list_if_exists(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+pub(super) fn list_if_exists(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     match list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         listed => listed,
@@ -62,27 +64,33 @@ pub(crate) fn newest(
     directory: &Path,
     filter: &AuditFilter,
     max: usize,
-) -> io::Result<(VecDeque<AuditRecord>, bool)> {
-    let mut found = VecDeque::new();
+) -> io::Result<(Vec<AuditRecord>, bool)> {
+    let keep_newest = |records: &mut Vec<AuditRecord>| {
+        records.sort_by_key(|record| record.time_ms);
+        records.drain(..records.len().saturating_sub(max)).count() > 0
+    };
+    let mut found = Vec::new();
     let mut is_truncated = false;
     for (_, path) in list_if_exists(directory)?.into_iter().rev() {
-        let mut file_records = VecDeque::new();
+        let mut file_records = Vec::new();
         let mut first_ms = None;
         for line in lines(&path)? {
             // Skip corrupt lines. `check` reports them.
             let Ok(record) = serde_json::from_str::<AuditRecord>(&line?) else { continue };
             first_ms = first_ms.or(Some(record.time_ms));
             if filter.matches(&record) {
-                file_records.push_back(record);
-                if file_records.len() + found.len() > max {
-                    file_records.pop_front();
-                    is_truncated = true;
+                file_records.push(record);
+                if file_records.len() / 2 > max {
+                    is_truncated |= keep_newest(&mut file_records);
                 }
             }
         }
         file_records.append(&mut found);
         found = file_records;
-        if is_truncated || first_ms.is_some_and(|begins| begins < filter.since_ms) {
+        is_truncated |= keep_newest(&mut found);
+        let oldest = found.first().filter(|_| is_truncated);
+        let needed_ms = oldest.map_or(filter.since_ms, |record| record.time_ms);
+        if first_ms.is_some_and(|begins| begins.saturating_add(MAX_DISORDER_MS) < needed_ms) {
             break;
         }
     }
@@ -106,8 +114,8 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
             return broken(records, gap);
         }
         for (at, line) in (1..).zip(lines(&path)?) {
-            let link = match chain::verify_line(before.as_ref(), &line?) {
-                Ok((_, link)) => link,
+            let (count, link) = match chain::verify_line(before.as_ref(), &line?) {
+                Ok(verified) => verified,
                 Err(reason) => return broken(records, format!("{name}, line {at}: {reason}")),
             };
             if at == 1 && link.number != begins {
@@ -119,7 +127,7 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
                 return broken(records, format!("{name}, line {at}: {reason}"));
             }
             before = Some(link);
-            records += 1;
+            records += count;
         }
         // An empty first file has lost its records, unless rotation has just deleted it.
         next = before.as_ref().map(|link| link.number + 1).or(path.exists().then_some(begins));

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 
-use super::AuditRecord;
 use super::chain::{self, ChainCheck, ChainHead};
+use super::{AuditRecord, FileChain};
 
 /// Maximum number of records. At the limit, each new record evicts the oldest.
 const MAX_RECORDS: u64 = 50_000;
@@ -23,8 +23,12 @@ fn record_key(number: u64) -> KvKey {
 
 /// Returns the KV key of a node's checkpoint, which is the last replicated head of the hash chain
 /// in that node's audit files.
-fn checkpoint_key(node: &str) -> KvKey {
-    KvKey::new(Table::Audit, &format!("node\u{2}{node}"))
+fn checkpoint_key(node: &str, chain: FileChain) -> KvKey {
+    let prefix = match chain {
+        FileChain::Events => "node",
+        FileChain::ConfigChanges => "changes",
+    };
+    KvKey::new(Table::Audit, &format!("{prefix}\u{2}{node}"))
 }
 
 fn put(key: KvKey, expected: Precondition, value: impl Into<Bytes>) -> KvOp {
@@ -60,13 +64,13 @@ pub(crate) fn writes(state: &State, record: &AuditRecord) -> Vec<KvOp> {
 
 /// Returns the KV write that stores `end`, the head of a node's audit file chain, as that node's
 /// checkpoint.
-pub(crate) fn store_checkpoint(node: &str, end: &ChainHead) -> KvOp {
-    put(checkpoint_key(node), Precondition::Any, serde_json::to_vec(end).unwrap_or_default())
+pub(crate) fn store_checkpoint(node: &str, chain: FileChain, end: &ChainHead) -> KvOp {
+    put(checkpoint_key(node, chain), Precondition::Any, serde_json::to_vec(end).unwrap_or_default())
 }
 
 /// Returns a node's last replicated checkpoint.
-pub(crate) fn checkpoint(state: &State, node: &str) -> Option<ChainHead> {
-    read_head(state, &checkpoint_key(node))
+pub(crate) fn checkpoint(state: &State, node: &str, chain: FileChain) -> Option<ChainHead> {
+    read_head(state, &checkpoint_key(node, chain))
 }
 
 /// Returns the records, oldest first.

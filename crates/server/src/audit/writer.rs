@@ -7,8 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::chain::ChainHead;
 use super::files::RotatingLog;
-use super::{Actor, AuditEvent, AuditRecord, Outcome};
-use crate::platform::clock;
+use super::{AuditEvent, AuditRecord, Outcome};
 
 /// Maximum number of distinct events that are recorded per minute. Further events are counted
 /// together, without their actor and resource.
@@ -27,13 +26,21 @@ pub(super) enum WriterTask {
     EndWindow,
 }
 
+/// The occurrences of an event since it was last written.
+#[derive(Default)]
+struct EventRepeats {
+    count: u64,
+    /// Unix time of the last one, in milliseconds.
+    last_ms: u64,
+}
+
 /// The state of the writer thread.
 pub(super) struct AuditWriter {
     log: RotatingLog,
     node: String,
     dropped: Counter,
-    /// This minute's events, each with its number of repeats since it was last written.
-    seen: HashMap<AuditEvent, u64>,
+    /// This minute's events.
+    seen: HashMap<AuditEvent, EventRepeats>,
     /// Number of denials in `seen`.
     denials: usize,
     is_failing: bool,
@@ -68,11 +75,13 @@ impl AuditWriter {
             && (!is_denied || self.denials < MAX_DISTINCT_DENIALS);
         if !has_room && !self.seen.contains_key(&event) {
             // Aggregate the excess, so that a flood of distinct events cannot fill the log.
-            event =
-                AuditEvent { actor: Actor::default(), resource: "(others)".to_owned(), ..event };
+            let AuditEvent { action, outcome, .. } = event;
+            let resource = "(others)".to_owned();
+            event = AuditEvent { action, resource, outcome, ..AuditEvent::default() };
         }
         if let Some(more) = self.seen.get_mut(&event) {
-            *more += 1;
+            more.count += 1;
+            more.last_ms = more.last_ms.max(time_ms);
             return;
         }
         self.denials += usize::from(is_denied);
@@ -83,26 +92,21 @@ impl AuditWriter {
             count: 1,
             gray_name: None,
         });
-        self.seen.insert(event, 0);
+        self.seen.insert(event, EventRepeats::default());
     }
 
     /// Writes one record, with a count, for each event that has recurred since it was last written.
     fn write_repeats(&mut self) {
-        let more: Vec<_> = self
+        let mut more: Vec<_> = self
             .seen
             .iter_mut()
-            .filter(|(_, more)| **more > 0)
+            .filter(|(_, more)| more.count > 0)
             .map(|(event, more)| (event.clone(), std::mem::take(more)))
             .collect();
-        for (event, count) in more {
+        more.sort_by_key(|(_, repeats)| repeats.last_ms);
+        for (event, EventRepeats { count, last_ms }) in more {
             let node = self.node.clone();
-            self.write(&AuditRecord {
-                time_ms: clock::unix_ms(),
-                node,
-                event,
-                count,
-                gray_name: None,
-            });
+            self.write(&AuditRecord { time_ms: last_ms, node, event, count, gray_name: None });
         }
     }
 
@@ -146,6 +150,27 @@ mod tests {
         fs::remove_file(&at).unwrap();
         writer.record_event(1, record(1, "b").event);
         assert_eq!((dropped.get(), users(&at)), (1, vec!["b".to_owned()]));
+    }
+
+    #[test]
+    fn repeats_have_time_of_last_occurrence_and_hide_no_newer_record() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        // Each record gets its own file.
+        let retention = AuditRetention { files: 9, bytes: 1 };
+        let log = RotatingLog::new(temp_dir.path().to_owned(), retention, ChainHead::default());
+        let mut writer = AuditWriter::new(log, "1".into(), Counter::default());
+        for (time_ms, user) in [(10, "a"), (20, "a"), (30, "a"), (40, "b")] {
+            writer.record_event(time_ms, record(0, user).event);
+        }
+        writer.write_repeats();
+        let newest = |since_ms, max| {
+            let filter = AuditFilter { since_ms, ..AuditFilter::default() };
+            let (found, _) = reader::newest(temp_dir.path(), &filter, max).unwrap();
+            found.iter().map(|it| (it.time_ms, it.count)).collect::<Vec<_>>()
+        };
+        assert_eq!(newest(0, 9), [(10, 1), (30, 2), (40, 1)]);
+        assert_eq!(newest(0, 1), [(40, 1)]);
+        assert_eq!(newest(35, 9), [(40, 1)]);
     }
 
     #[test]

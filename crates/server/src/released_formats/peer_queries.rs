@@ -13,10 +13,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::api::native_types::cluster::ClusterStatus;
-use crate::audit::AuditRecord;
 use crate::auth::DenialSummary;
 use crate::codec::golden::assert_round_trip;
-use crate::domain::access::audit::NodeAuditCheck;
+use crate::domain::access::audit::{NodeAuditCheck, NodeAuditRecords};
 use crate::domain::clients::model::report::NodeClients;
 use crate::domain::clients::usage::readers::{NodeLastUses, NodeReaders};
 use crate::domain::cluster::health::{NodeAlarms, NodeProgress};
@@ -100,7 +99,7 @@ fn assert_response(query: &PeerQuery, json: &Value) {
         PeerQuery::RemoveService(_) | PeerQuery::ReloadTo { .. } => assert_round_trip::<()>,
         PeerQuery::Refusals => assert_round_trip::<Vec<DenialSummary>>,
         PeerQuery::Uses => assert_round_trip::<BTreeMap<String, u64>>,
-        PeerQuery::Audit(_) => assert_round_trip::<(Vec<AuditRecord>, bool)>,
+        PeerQuery::Audit(_) => assert_round_trip::<NodeAuditRecords>,
         PeerQuery::CheckAudit => assert_round_trip::<NodeAuditCheck>,
         PeerQuery::ConnectionShare => assert_round_trip::<Option<ConnectionShare>>,
         PeerQuery::Load => assert_round_trip::<Load>,

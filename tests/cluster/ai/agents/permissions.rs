@@ -43,7 +43,7 @@ async fn agent_permission_covers_only_its_own_name() {
     wait_until_eq(json!(STORED_URL), url).await;
 
     let audit = admin_ok(cluster, &["audit", "--json"]).await;
-    assert!(audit.contains(&format!("POST {A2A}")) && audit.contains("a-b"), "{audit}");
+    assert!(audit.contains(&format!("POST {A2A}")) && audit.contains("ai/a-b"), "{audit}");
 }
 
 async fn check_denials(user: &AgentAdmin, grpc: &mut AgentConnection) {

@@ -41,6 +41,7 @@ pub(super) async fn run(name: &str) {
     for rows in subject.rows.iter().chain(&fixture.closing) {
         replay.check_rows(rows).await;
     }
+    replay.check_audit_records().await;
     replay.check_traces().await;
     assert!(replay.findings.is_empty(), "{} findings in {name}.toml", replay.findings.len());
 }
@@ -260,6 +261,26 @@ impl Replay<'_> {
         self.stage.run(&fixture.policy.remove).await;
     }
 
+    /// Checks that a person can read the audit record of every request, allowed or denied.
+    async fn check_audit_records(&mut self) {
+        let page = self.stage.send(ADMIN, "GET /quorate/v1/audit", &BTreeMap::new()).await.json();
+        assert_eq!(page["isCut"], false);
+        for record in page["records"].as_array().unwrap() {
+            let [action, resource, details] =
+                ["action", "resource", "details"].map(|it| record[it].as_str().unwrap_or_default());
+            let is_word = |it: char| it.is_ascii_lowercase() || it == ' ' || it == '-';
+            let is_named = record["outcome"] != "done" || !resource.contains("(unnamed)");
+            let is_readable = !action.is_empty()
+                && action.chars().all(is_word)
+                && !resource.is_empty()
+                && !resource.contains(['{', '='])
+                && !details.contains('{');
+            if !is_named || !is_readable {
+                self.report("audit log", &format!("has the unreadable record {record}"));
+            }
+        }
+    }
+
     /// Checks the gRPC pushes of each role, the log, the audit files and the webhook deliveries.
     async fn check_traces(&mut self) {
         for role in self.roles() {
@@ -277,9 +298,10 @@ impl Replay<'_> {
         });
         let deliveries = deliveries.await;
         let node = &self.stage.cluster.nodes()[0];
-        let files = std::fs::read_dir(node.data_dir().join("audit")).unwrap();
-        let audit: Vec<u8> =
-            files.flat_map(|it| std::fs::read(it.unwrap().path()).unwrap()).collect();
+        let directories = ["audit", "audit/changes"].map(|it| node.data_dir().join(it));
+        let paths = directories.iter().flat_map(|it| std::fs::read_dir(it).unwrap());
+        let files = paths.map(|it| it.unwrap().path()).filter(|it| it.is_file());
+        let audit: Vec<u8> = files.flat_map(|it| std::fs::read(it).unwrap()).collect();
         let log = node.log();
         for (place, bytes) in [
             ("log", log.as_bytes()),

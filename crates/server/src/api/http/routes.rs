@@ -3,6 +3,7 @@
 //! docs/reference/routes.md and docs/openapi.json.
 
 mod agents;
+mod audit_actions;
 mod client_and_cluster;
 mod configs;
 pub(super) mod deprecated;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::clients::DeniedClients;
-use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, Outcome, reader};
+use crate::audit::{Actor, AuditEvent, AuditFilter, AuditLog, FileChain, Outcome, reader};
 use crate::auth::permissions::Action;
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
@@ -108,6 +108,7 @@ impl Denials {
             action: action.as_str().to_owned(),
             resource: resource.to_owned(),
             outcome: if is_enforced { Outcome::Refused } else { Outcome::Observed },
+            ..AuditEvent::default()
         });
         let key = DenialKey {
             user: user.into(),
@@ -130,7 +131,8 @@ impl Denials {
             return Ok(rows);
         }
         let filter = AuditFilter { since_ms, is_refused: true, ..AuditFilter::default() };
-        let (found, _) = reader::newest(&self.audit.directory, &filter, MAX_SUMMARIES)?;
+        let (found, _) =
+            reader::newest(&self.audit.directory(FileChain::Events), &filter, MAX_SUMMARIES)?;
         for record in found.into_iter().filter(|record| record.time_ms < self.started_ms) {
             let AuditEvent { actor, action, resource, .. } = record.event;
             // Skip failed logins, which the audit log also contains.

@@ -2,32 +2,30 @@
 //!
 //! [`list_local`] and [`check_local`] are blocking.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::model::history::Operation;
 use quorate_core::model::kv::AUTH_LEVEL;
-use quorate_core::store::State;
+use quorate_core::store::{ChangeSummary, State};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
 use tokio::time::{Instant, interval};
 
 use crate::audit::chain::ChainCheck;
-use crate::audit::paging::AuditPaging;
-use crate::audit::{
-    Actor, AuditEvent, AuditFilter, AuditLog, AuditRecord, Outcome, reader, replicated,
-};
+use crate::audit::changes::search::{self, FoundChanges};
+use crate::audit::changes::{self, ChangePosition, ConfigChange};
+use crate::audit::paging::{AuditPaging, MAX_RECORDS, ScanBudget};
+use crate::audit::{AuditEvent, AuditFilter, AuditLog, AuditRecord, FileChain, reader, replicated};
 use crate::auth::Resource as _;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses};
 use crate::domain::operation::propose::propose;
 use crate::platform::clock;
 
-/// Maximum number of records in a response.
-pub(crate) const MAX_RECORDS: usize = 10_000;
 /// Maximum number and total size in bytes of the config history entries read for one response. The
 /// size needs a limit because each entry includes a config's content.
 const HISTORY_LIMITS: (usize, usize) = (2000, 64 << 20);
@@ -56,17 +54,25 @@ pub struct AuditPage {
     pub(crate) next: Option<String>,
 }
 
-/// Returns the matching records in a node's files, and whether there are more.
-pub(crate) const AUDIT_RECORDS: PeerMethod<AuditFilter, (Vec<AuditRecord>, bool)> =
+/// The matching records in one node's files: the events, whether there are more, and the config
+/// changes if [`AuditFilter::with_changes`] asked for them.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeAuditRecords(
+    Vec<AuditRecord>,
+    bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<FoundChanges>,
+);
+
+/// Returns the matching records in a node's files.
+pub(crate) const AUDIT_RECORDS: PeerMethod<AuditFilter, NodeAuditRecords> =
     PeerMethod::new(PeerQuery::Audit, Duration::from_secs(10));
 
-/// Returns the matching records in this node's files, and whether there are more.
-pub(crate) fn list_local(
-    audit: &AuditLog,
-    filter: &AuditFilter,
-) -> io::Result<(Vec<AuditRecord>, bool)> {
-    let (found, is_truncated) = reader::newest(&audit.directory, filter, MAX_RECORDS)?;
-    Ok((found.into(), is_truncated))
+/// Returns the matching records in this node's files.
+pub(crate) fn list_local(audit: &AuditLog, filter: &AuditFilter) -> io::Result<NodeAuditRecords> {
+    let directory = audit.directory(FileChain::Events);
+    let (events, is_truncated) = reader::newest(&directory, filter, MAX_RECORDS)?;
+    let search = || search::newest(&audit.directory(FileChain::ConfigChanges), filter);
+    Ok(NodeAuditRecords(events, is_truncated, filter.with_changes.then(search).transpose()?))
 }
 
 /// Returns the audit records that match `filter`, merged from three sources: each node's audit
@@ -78,27 +84,36 @@ pub(crate) async fn list(
 ) -> AuditPage {
     let cursor_time = paging.and_then(|paging| paging.after).map(|cursor| cursor.time_ms);
     filter.until_ms = filter.until_ms.into_iter().chain(cursor_time).min();
-    let query = AUDIT_RECORDS.query_all(node, filter.clone());
     let state = node.store().snapshot();
     let local_filter = filter.clone();
     let replicated = tokio::task::spawn_blocking(move || {
-        let changes = replicated::records(&state).filter(|record| local_filter.matches(record));
-        let mut found = FoundRecords { records: changes.collect(), ..FoundRecords::default() };
+        let records = replicated::records(&state).filter(|record| local_filter.matches(record));
+        let mut found = FoundRecords { records: records.collect(), ..FoundRecords::default() };
         add_history(&state, &local_filter, &mut found);
         found
     });
-    let (PeerResponses { responses, silent_nodes }, replicated) = tokio::join!(query, replicated);
-    let FoundRecords { mut records, mut horizons, mut is_cut } =
-        replicated.unwrap_or_else(|error| {
+    let FoundRecords { mut records, mut changes, mut horizons, mut is_cut } =
+        replicated.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot read replicated audit records; the response is incomplete");
             FoundRecords { is_cut: true, ..FoundRecords::default() }
         });
-    for (node_records, is_node_cut) in responses {
-        horizons.extend(node_records.first().filter(|_| is_node_cut).map(|it| it.time_ms));
+    // The page ends where the history stopped, so the nodes need not read beyond that.
+    let page_end = horizons.first().filter(|it| paging.is_some() && Some(**it) != cursor_time);
+    let since_ms = page_end.copied().unwrap_or(filter.since_ms);
+    let query = AuditFilter { since_ms, with_changes: true, ..filter.clone() };
+    let PeerResponses { responses, silent_nodes } = AUDIT_RECORDS.query_all(node, query).await;
+    for NodeAuditRecords(events, is_node_cut, found) in responses {
+        horizons.extend(events.first().filter(|_| is_node_cut).map(|it| it.time_ms));
         // A node with an older release applies only part of the filter, so filter again.
-        records.extend(node_records.into_iter().filter(|record| filter.matches(record)));
-        is_cut |= is_node_cut;
+        records.extend(events.into_iter().filter(|record| filter.matches(record)));
+        let FoundChanges { changes: copies, horizon_ms } = found.unwrap_or_default();
+        for change in copies {
+            changes.entry(change.position()).or_insert_with(|| change.to_record());
+        }
+        horizons.extend(horizon_ms);
+        is_cut |= is_node_cut || horizon_ms.is_some();
     }
+    records.extend(changes.into_values());
     let next = paging.and_then(|paging| paging.select(&mut records, &horizons));
     records.sort_by_key(|record| record.time_ms);
     let excess = records.drain(..records.len().saturating_sub(MAX_RECORDS)).count();
@@ -114,6 +129,8 @@ pub(crate) async fn list(
 #[derive(Default)]
 struct FoundRecords {
     records: Vec<AuditRecord>,
+    /// The config changes. The history and every node can have a copy of each.
+    changes: BTreeMap<ChangePosition, AuditRecord>,
     /// For each source of records that hit its limit, the time in Unix milliseconds at which it
     /// stopped reading. Older records of that source are missing.
     horizons: Vec<u64>,
@@ -151,36 +168,27 @@ pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent)
     }
 }
 
-/// Adds an audit record to `found` for each matching config change in the config history.
+/// Adds the matching config changes in the history to `found`. The files may be disabled, rotated
+/// or on a node that does not respond.
 fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
-    if filter.is_refused {
+    if !filter.may_match_changes() {
         return;
     }
-    let (mut left, mut bytes_left) = HISTORY_LIMITS;
-    for entry in state.all_history().rev().take_while(|entry| entry.time.0 >= filter.since_ms) {
-        let action = match entry.operation {
-            Operation::Insert | Operation::Update => "publish",
-            Operation::Delete => "remove",
-        };
-        let action = action.to_owned();
-        let resource = entry.key.resource_path().to_string();
-        let event =
-            AuditEvent { actor: Actor::default(), action, resource, outcome: Outcome::Done };
-        let gray_name = entry.gray_name().map(str::to_owned);
-        let mut record =
-            AuditRecord { time_ms: entry.time.0, node: String::new(), event, count: 1, gray_name };
+    let (max_entries, max_bytes) = HISTORY_LIMITS;
+    let mut budget = ScanBudget::new(filter, max_entries, max_bytes);
+    let until_ms = filter.until_ms.unwrap_or(u64::MAX);
+    let entries = state.all_history().rev().take_while(|entry| entry.time.0 >= filter.since_ms);
+    for entry in entries.filter(|entry| entry.time.0 <= until_ms) {
         // Filter on everything but the user first, because the author is known only after the entry
         // is read from disk.
-        if !filter.matches_ignoring_user(&record) {
+        if !filter.matches_ignoring_user(&ConfigChange::without_author(entry).to_record()) {
             continue;
         }
-        if left == 0 || entry.bytes() > bytes_left {
-            found.horizons.push(record.time_ms);
+        if !budget.spend(entry.time.0, 1, entry.bytes()) {
+            found.horizons.push(entry.time.0);
             found.is_cut = true;
             return;
         }
-        left -= 1;
-        bytes_left -= entry.bytes();
         let history = match entry.read() {
             Ok(history) => history,
             Err(error) => {
@@ -189,10 +197,10 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
                 continue;
             }
         };
-        record.event.actor.user.clone_from(&history.source.user);
-        record.event.actor.address.clone_from(&history.source.ip);
+        let change = ConfigChange::from(ChangeSummary::from(&*history));
+        let record = change.to_record();
         if filter.matches(&record) {
-            found.records.push(record);
+            found.changes.insert(change.position(), record);
         }
     }
 }
@@ -208,8 +216,16 @@ pub struct NodeAuditCheck {
 
 /// Verifies this node's audit files.
 pub(crate) fn check_local(node: &Node, audit: &AuditLog) -> io::Result<NodeAuditCheck> {
-    let checkpoint = node.store().with_state(|state| replicated::checkpoint(state, &audit.node));
-    let checked = reader::check(&audit.directory, checkpoint.as_ref())?;
+    let [events, configs] = FileChain::ALL.map(|chain| {
+        let stored = node.store().with_state(|it| replicated::checkpoint(it, &audit.node, chain));
+        reader::check(&audit.directory(chain), stored.as_ref())
+    });
+    let mut checked = events?;
+    let ChainCheck { records, fault } = configs?;
+    if checked.fault.is_none() {
+        checked.records += records;
+        checked.fault = fault.map(|fault| format!("in {}/: {fault}", changes::DIRECTORY));
+    }
     Ok(NodeAuditCheck { node: audit.node.clone(), checked })
 }
 
@@ -265,23 +281,28 @@ pub(crate) async fn run_checkpoints(node: Node, audit: Arc<AuditLog>) {
     let mut minutes = interval(MINUTE);
     // The first tick completes immediately.
     minutes.tick().await;
-    let mut last_checkpoint = None;
+    let mut last_checkpoint = Vec::new();
     for minute in (1..CHECKPOINT_MINUTES).chain([0]).cycle() {
         minutes.tick().await;
         audit.end_window().await;
         if minute > 0 {
             continue;
         }
-        let end = audit.flush().await.filter(|end| end.number > 0);
-        let Some(end) = end.filter(|end| last_checkpoint.as_ref() != Some(end)) else { continue };
-        // The audit files may have been rewritten while the process was down, so verify them
-        // against the stored checkpoint before this process first replaces it.
-        if last_checkpoint.is_none() && !verify_local_log(&node, &audit).await {
+        let mut ends = audit.flush().await;
+        ends.retain(|(_, end)| end.number > 0);
+        if ends.is_empty() || ends == last_checkpoint {
             continue;
         }
-        let write = Command::KvTransaction(vec![replicated::store_checkpoint(&audit.node, &end)]);
+        // The audit files may have been rewritten while the process was down, so verify them
+        // against the stored checkpoint before this process first replaces it.
+        if last_checkpoint.is_empty() && !verify_local_log(&node, &audit).await {
+            continue;
+        }
+        let writes =
+            ends.iter().map(|(chain, end)| replicated::store_checkpoint(&audit.node, *chain, end));
+        let write = Command::KvTransaction(writes.collect());
         match propose(&node, Subject::Access, write, Instant::now() + CHECKPOINT_TIMEOUT).await {
-            Ok(_) => last_checkpoint = Some(end),
+            Ok(_) => last_checkpoint = ends,
             Err(error) => {
                 tracing::debug!(%error, "cannot replicate the audit log checkpoint; will retry")
             }

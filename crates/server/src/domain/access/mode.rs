@@ -65,7 +65,9 @@ pub(crate) async fn rotate_keys(
     let fresh = random_string(16)?;
     let overlap = transaction.access.token_ttl().saturating_mul(2);
     transaction
-        .commit("auth rotate-keys", "", |state| Ok((vec![rotation(state, &fresh, overlap)], ())))
+        .commit("auth rotate-keys", "token signing key", |state| {
+            Ok((vec![rotation(state, &fresh, overlap)], ()))
+        })
         .await
 }
 

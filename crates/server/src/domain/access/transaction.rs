@@ -7,7 +7,7 @@ use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::audit::{Actor, AuditEvent, AuditRecord, Outcome, replicated};
+use crate::audit::{Actor, AuditEvent, AuditRecord, replicated};
 use crate::auth::credentials::tokens::RandomError;
 use crate::auth::{Auth, AuthUnavailable, records};
 use crate::domain::operation::error::{OperationError, Subject};
@@ -134,7 +134,7 @@ impl AccessTransaction<'_> {
     fn record(&self, actor: &Actor, action: &str, resource: &str) -> AuditRecord {
         let action = action.to_owned();
         let resource = resource.to_owned();
-        let event = AuditEvent { actor: actor.clone(), action, resource, outcome: Outcome::Done };
+        let event = AuditEvent { actor: actor.clone(), action, resource, ..AuditEvent::default() };
         let event = event.truncated();
         let node = format!("{:016x}", self.node.id());
         AuditRecord { time_ms: clock::unix_ms(), node, event, count: 1, gray_name: None }

@@ -16,6 +16,7 @@ use crate::auth::records::{
     self, ApiToken, AuthMode, Credential, ModeRecord, Role, User, mode_key, token_key, user_key,
 };
 use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
+use crate::domain::operation::error::OperationError;
 use crate::domain::operation::kv::put;
 use crate::platform::clock;
 
@@ -333,8 +334,13 @@ pub(crate) async fn revoke_token(
     transaction: AccessTransaction<'_>,
     id: &str,
 ) -> Result<bool, AccessChangeError> {
+    // The token may have just been created through another node.
+    transaction.node.read_barrier(transaction.deadline).await.map_err(OperationError::Read)?;
+    let token: Option<ApiToken> =
+        transaction.node.store().with_state(|state| records::read(state, &token_key(id)));
+    let resource = token.map_or_else(|| id.to_owned(), |token| format!("{id} of {}", token.user));
     transaction
-        .commit("token revoke", id, |state| {
+        .commit("token revoke", &resource, |state| {
             let entry = state.kv_entry(&token_key(id));
             let writes = entry.map(|entry| delete_op(token_key(id), entry.modify_revision));
             Ok((writes.into_iter().collect(), entry.is_some()))

@@ -224,6 +224,7 @@ impl RevealAuditor<'_> {
             action: REVEAL_ACTION.to_owned(),
             resource: key.resource_path().to_string(),
             outcome: Outcome::Done,
+            ..AuditEvent::default()
         });
     }
 }

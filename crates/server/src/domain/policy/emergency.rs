@@ -63,7 +63,7 @@ impl Emergency {
         };
         let action = AUDIT_ACTION.to_owned();
         let outcome = Outcome::Done;
-        let event = AuditEvent { actor: actor.clone(), action, outcome, resource: String::new() };
+        let event = AuditEvent { actor: actor.clone(), action, outcome, ..AuditEvent::default() };
         let record = AuditRecord {
             time_ms: clock::unix_ms(),
             node: format!("{:016x}", node.id()),

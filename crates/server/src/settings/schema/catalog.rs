@@ -279,7 +279,7 @@ settings! {
              keys from the Nacos documentation are rejected."
             nacos "nacos.core.auth.plugin.nacos.token.secret.key";
         "audit_files" "audit-files" "QUORATE_AUDIT_FILES" "COUNT" "8"
-            "Number of audit log files to retain in DATA_DIR/audit. 0 disables the audit log.";
+            "Number of files to retain in each of DATA_DIR/audit and audit/changes. 0 disables them.";
         "audit_file_bytes" "audit-file-bytes" "QUORATE_AUDIT_FILE_BYTES" "SIZE" "64MiB"
             "Maximum size of one audit log file, 64KiB to 1GiB.";
     }

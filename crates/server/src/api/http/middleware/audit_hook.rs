@@ -1,8 +1,6 @@
 //! Records administrative requests in the audit log. This runs in the auth middleware, so it covers
 //! every API version.
 
-use std::sync::Arc;
-
 use hyper::Request;
 
 use crate::api::http::nacos::admin::{ConfigOperation, ConfigRoute};
@@ -11,38 +9,14 @@ use crate::api::http::native::pipeline::options::Auditing;
 use crate::api::http::request::client_address;
 use crate::api::http::request::sender::Client;
 use crate::api::http::response::Response;
-use crate::api::http::response::audit_subject::{AuditSubject, FailedMarker};
+use crate::api::http::response::audit_subject::{AuditSubject, AuditTarget, FailedMarker};
 use crate::api::http::routes::RouteSpec;
 use crate::api::http::routes::handler_id::HandlerId;
 use crate::api::state::App;
-use crate::audit::{AuditEvent, AuditLog, Outcome};
-use crate::auth::{Action, Area, Denied, RequiredAccess};
+use crate::audit::{AuditEvent, Outcome};
+use crate::auth::Denied;
+use crate::codec::form::Form;
 use crate::domain::access::audit;
-
-/// Returns whether the auth middleware records this route's requests in the audit log. It records
-/// administrative actions, except for config changes, which the config history covers, and access
-/// control changes, which write their own audit records.
-pub(super) fn is_audited(route_spec: &RouteSpec) -> bool {
-    if let HandlerId::Native(route) = route_spec.route
-        && route.options.auditing != Auditing::ByPermission
-    {
-        return true;
-    }
-    match route_spec.required_access {
-        RequiredAccess::Area(area, action) => area != Area::Access && action != Action::Read,
-        RequiredAccess::Keys(Action::Administer | Action::Review) => true,
-        RequiredAccess::Ai(action) => action == Action::Write,
-        RequiredAccess::Keys(Action::Write) => {
-            matches!(route_spec.route, HandlerId::Naming(it) if it.operation.is_operator_action(it.version))
-        }
-        RequiredAccess::Keys(Action::Read | Action::MaskedRead)
-        | RequiredAccess::Public
-        | RequiredAccess::Authenticated(_)
-        | RequiredAccess::List
-        | RequiredAccess::AiList
-        | RequiredAccess::MaskedList => false,
-    }
-}
 
 /// Returns whether the route changes cluster members, namespaces, switches, capacities, integrations
 /// or the encryption key. That state is replicated through Raft, and so is the audit record of the
@@ -66,20 +40,50 @@ pub(super) const fn is_replicated(route: HandlerId) -> bool {
 /// The pending audit event of a request. It is recorded on drop, with the outcome `Unfinished` if
 /// the client disconnected first.
 pub(super) struct AuditGuard {
-    event: Option<AuditEvent>,
-    audit: Arc<AuditLog>,
+    pending: Option<Box<PendingEvent>>,
+}
+
+/// An event whose resource is not resolved yet.
+struct PendingEvent {
+    app: App,
+    event: AuditEvent,
+    target: AuditTarget,
+    subject: AuditSubject,
+}
+
+impl PendingEvent {
+    fn resolve(&self) -> AuditEvent {
+        let Self { app, event, target, subject } = self;
+        let [resource, details] = subject.clone().describe(*target, &event.route, &app.node);
+        AuditEvent { resource, details, ..event.clone() }
+    }
 }
 
 impl AuditGuard {
     /// Starts the audit event. Returns `None` if the request is not audited.
-    pub(super) fn start<B>(app: &App, client: &Client, request: &Request<B>) -> Option<Self> {
+    pub(super) fn start<B>(
+        app: &App,
+        client: &Client,
+        route_spec: &RouteSpec,
+        request: &Request<B>,
+    ) -> Option<Self> {
         client.is_audited.then(|| {
-            let actor = client_address::actor(app, client, request.headers());
-            let action = format!("{} {}", request.method(), request.uri().path());
-            let resource = String::new();
-            let outcome = Outcome::Unfinished;
-            let event = Some(AuditEvent { actor, action, resource, outcome });
-            Self { event, audit: Arc::clone(&app.audit) }
+            let route = format!("{} {}", request.method(), request.uri().path());
+            let (action, target) =
+                route_spec.audit_action().unwrap_or(("administer", AuditTarget::Cluster));
+            let event = AuditEvent {
+                actor: client_address::actor(app, client, request.headers()),
+                action: action.to_owned(),
+                route,
+                outcome: Outcome::Unfinished,
+                ..AuditEvent::default()
+            };
+            // The query is all that describes a request that ends before its handler responds.
+            let subject =
+                AuditSubject::from_form(request.uri().query().unwrap_or_default(), Form::None);
+            Self {
+                pending: Some(Box::new(PendingEvent { app: app.clone(), event, target, subject })),
+            }
         })
     }
 
@@ -89,35 +93,33 @@ impl AuditGuard {
 
     /// Completes the event of a change to replicated state, and replicates the record. If
     /// replication fails, the record goes to this node's audit files.
-    pub(super) async fn finish_replicated(mut self, app: &App, response: &mut Response) {
+    pub(super) async fn finish_replicated(mut self, response: &mut Response) {
         self.record_outcome(response);
-        let result = self.event.as_ref().filter(|event| event.outcome == Outcome::Done);
-        if let Some(event) = result
-            && audit::replicate(&app.node, &app.audit, event).await
+        let done = self.pending.as_ref().filter(|it| it.event.outcome == Outcome::Done);
+        if let Some(pending) = done
+            && audit::replicate(&pending.app.node, &pending.app.audit, &pending.resolve()).await
         {
-            self.event = None;
+            self.pending = None;
         }
     }
 
     fn record_outcome(&mut self, response: &mut Response) {
-        let subject = response.extensions_mut().remove::<AuditSubject>();
-        let is_done = response.status().as_u16() < 400 && !FailedMarker::is_marked(response);
         // Discard the event of a denied request, because the authorization check has already
         // recorded the denial.
-        let is_denied = response.extensions().get::<Denied>().is_some();
-        let event = self.event.take().filter(|_| !is_denied);
-        self.event = event.map(|event| AuditEvent {
-            resource: subject.map(AuditSubject::into_text).unwrap_or_default(),
-            outcome: if is_done { Outcome::Done } else { Outcome::Failed },
-            ..event
-        });
+        if response.extensions().get::<Denied>().is_some() {
+            self.pending = None;
+        }
+        let Some(pending) = &mut self.pending else { return };
+        let is_done = response.status().as_u16() < 400 && !FailedMarker::is_marked(response);
+        pending.event.outcome = if is_done { Outcome::Done } else { Outcome::Failed };
+        pending.subject = std::mem::take(&mut pending.subject).merge_from(response);
     }
 }
 
 impl Drop for AuditGuard {
     fn drop(&mut self) {
-        if let Some(event) = self.event.take() {
-            self.audit.record(event);
+        if let Some(pending) = self.pending.take() {
+            pending.app.audit.record(pending.resolve());
         }
     }
 }

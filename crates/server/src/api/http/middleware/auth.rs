@@ -14,7 +14,7 @@ use hyper::header::{HeaderMap, USER_AGENT};
 use hyper::{Request, StatusCode};
 use quorate_core::capacity::{PoolExhausted, Tenant};
 
-use super::audit_hook::{AuditGuard, is_audited, is_replicated};
+use super::audit_hook::{AuditGuard, is_replicated};
 use super::response_future::ResponseFuture;
 use super::{dispatch, requested_keys};
 use crate::api::client_connections;
@@ -385,16 +385,15 @@ where
         app.metrics.connections_rejected.inc();
         return dispatch::respond_now(app, route_spec, connection_rejected(&reason));
     }
-    let client = Client { peer, address, caller, is_audited: is_audited(route_spec) };
-    let Some(audit_guard) = AuditGuard::start(app, &client, &request) else {
+    let client = Client { peer, address, caller, is_audited: route_spec.is_audited() };
+    let Some(audit_guard) = AuditGuard::start(app, &client, route_spec, &request) else {
         return dispatch::serve(app, client, route_spec, request);
     };
     let future = dispatch::serve(app, client, route_spec, request);
     if is_replicated(route_spec.route) {
-        let app = app.clone();
         return ResponseFuture::pending(async move {
             let mut response = future.response().await;
-            audit_guard.finish_replicated(&app, &mut response).await;
+            audit_guard.finish_replicated(&mut response).await;
             response
         });
     }

@@ -229,11 +229,11 @@ impl AiRequest {
     /// Names the resource in the request's audit record.
     pub(crate) fn audit(&self, name: &AiName, version: Option<&str>) {
         self.audit_subject.get_or_init(|| {
-            let version = version.map(|it| format!(" version={}", shortened(it)));
-            let namespace = name.namespace();
-            let name = shortened(name.name());
-            let version = version.unwrap_or_default();
-            AuditSubject::from_text(format!("namespaceId={namespace} name={name}{version}"))
+            let mut subject = AuditSubject::default();
+            subject.add("namespace", name.namespace().as_str());
+            subject.add("name", &shortened(name.name()));
+            subject.add("version", &shortened(version.unwrap_or_default()));
+            subject
         });
     }
 }

@@ -203,8 +203,8 @@ pub(in crate::api::http) fn audit_login(
         AuthState::Pending | AuthState::Enforcing => Outcome::Refused,
     };
     let action = "login".to_owned();
-    let resource = name.to_owned();
-    app.audit.record(AuditEvent { actor, action, resource, outcome });
+    let resource = if name.is_empty() { UNKNOWN_USER } else { name }.to_owned();
+    app.audit.record(AuditEvent { actor, action, resource, outcome, ..AuditEvent::default() });
 }
 
 pub(in crate::api::http) fn login_response(

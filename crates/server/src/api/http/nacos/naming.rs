@@ -107,6 +107,10 @@ impl NamingRequest {
         let mut response = result.unwrap_or_else(|error| request.render_error(error));
         let subject =
             AuditSubject::from_params(&request.client, &request.parts, &request.body.bytes);
+        let subject = subject.map(|subject| match request.parameters().and_then(|it| it.key()) {
+            Ok(key) if !request.route.operation.affects_server() => subject.with_resource(&key),
+            Ok(_) | Err(_) => subject,
+        });
         AuditSubject::attach(subject, &mut response);
         response
     }

@@ -27,6 +27,7 @@ use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, UnusedEvidence};
 use crate::api::state::App;
+use crate::audit::AuditEvent;
 use crate::auth::Action;
 use crate::codec::time::duration_ms;
 use crate::domain::clients::usage::readers::UnusedFilter;
@@ -41,6 +42,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ConfigList
     let caller = request.caller().clone();
     let parameters = &request.parameters()?;
     let mut query = read(parameters)?;
+    let is_first_page = query.after.is_none();
     let unused = unused_filter(&request.app, parameters).await?;
     query.unused.clone_from(&unused);
     let page = request
@@ -51,6 +53,16 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ConfigList
     let namespace = parameters.namespace()?;
     let namespace = namespace.as_ref().map(NamespaceId::as_str);
     let group = parameters.text("group")?;
+    if parameters.choice("export", [("false", false), ("true", true)])? && is_first_page {
+        let name = parameters.text("name")?.map(|name| format!("name={name}"));
+        let group = group.as_deref().unwrap_or("*");
+        request.audit(AuditEvent {
+            action: "config export".to_owned(),
+            resource: format!("{}:{group}:config/*", namespace.unwrap_or("*")),
+            details: name.unwrap_or_default(),
+            ..AuditEvent::default()
+        });
+    }
     let unused = unused.map(|it| UnusedBasis {
         is_conclusive: it.is_conclusive(),
         is_partial: !request.caller().reads_every_config(Action::Read, namespace, group.as_deref()),
@@ -204,6 +216,10 @@ pub(crate) mod docs {
                 "order",
                 &["asc", "desc"],
                 "Sort order. The default is desc when sorting by time, and asc otherwise.",
+            ))
+            .param(Param::flag(
+                "export",
+                "If true, the audit log records that the caller exports the listed configs",
             ))
             .params(Param::page())
             .response(200, "One page of configs")

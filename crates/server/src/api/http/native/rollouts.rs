@@ -138,7 +138,11 @@ pub(crate) async fn create(mut request: NativeRequest) -> NativeResult<Json<Roll
     let Created { rollout, is_new, warnings } =
         create::create(&app.node, request.caller(), new_rollout, app.deadline()).await?;
     // The request body has config content, which must not reach the audit log.
-    let subject = json!({"id": rollout.id, "namespace": rollout.namespace, "dryRun": is_dry_run});
+    let subject = if is_dry_run {
+        json!({"namespace": rollout.namespace, "dryRun": true})
+    } else {
+        json!({"id": rollout.id})
+    };
     let response = if rollout.id == 0 {
         let stored = StoredRollout { rollout, revision: Revision(0), phase_revision: Revision(0) };
         let view = ActionContext::with_current(&app.node, request.caller(), |context| {
@@ -149,8 +153,7 @@ pub(crate) async fn create(mut request: NativeRequest) -> NativeResult<Json<Roll
         let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
         written(&request, status, rollout.id, warnings).await?
     };
-    let subject = AuditSubject::from_body(&request.client, subject.to_string().as_bytes());
-    Ok(response.audited(subject))
+    Ok(response.audited(Some(AuditSubject::from_json(&subject))))
 }
 
 pub(crate) async fn abort(request: NativeRequest) -> NativeResult<Json<RolloutView>> {

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result};
 use super::AdminRequest;
 use super::scan::{namespace_scope, scan};
+use crate::api::http::response::audit_subject::{AuditSubject, FailedMarker, list_configs};
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, PLAIN_JSON, Response};
 use crate::api::params;
@@ -93,6 +94,7 @@ impl CopyOutcome {
     /// Adds Quorate's error code header. It cannot be derived from the HTTP status, which is always
     /// 200.
     fn classify(self, response: Response) -> Response {
+        let response = FailedMarker::mark(response);
         if self.v3 == ResultCode::NO_NAMESPACE {
             response.with_code(ApiErrorCode::NotFound).with_detail("kind", "namespace")
         } else if self.v3 == Self::NOTHING_SELECTED.v3 {
@@ -252,9 +254,20 @@ pub(super) async fn clone(request: AdminRequest) -> Result<Response, ApiError> {
         let plan = read_clone(&request, cancellation)?;
         Ok((request, plan))
     });
-    let (request, ClonePlan { policy, copies, omissions }) = read.await?;
-    let counts = publish_all(&request, policy, copies, omissions, BudgetPermit::default()).await?;
-    Ok(CopyOutcome::CLONED.respond(request.version, counts))
+    let (request, ClonePlan { policy, copies, omissions, sources }) = read.await?;
+    let mut subject = AuditSubject::from_configs(&Vec::from_iter(copies.iter().map(|it| &*it.key)));
+    let mut response =
+        match publish_all(&request, policy, copies, omissions, BudgetPermit::default()).await {
+            Ok(counts) => {
+                subject
+                    .add("written", &counts.get("succCount").unwrap_or(&Value::Null).to_string());
+                CopyOutcome::CLONED.respond(request.version, counts)
+            }
+            Err(error) => error.render(request.version),
+        };
+    subject.add("from", &list_configs(&Vec::from_iter(&sources)));
+    AuditSubject::attach(Some(subject), &mut response);
+    Ok(response)
 }
 
 /// The writes of a clone, and the data of its sources that they lack.
@@ -262,6 +275,7 @@ struct ClonePlan {
     policy: ConflictPolicy,
     copies: Vec<PublishRequest>,
     omissions: Vec<Omission>,
+    sources: Vec<GroupKey>,
 }
 
 fn read_clone(request: &AdminRequest, cancellation: &Cancellation) -> Result<ClonePlan, ApiError> {
@@ -298,6 +312,7 @@ fn read_clone(request: &AdminRequest, cancellation: &Cancellation) -> Result<Clo
     let mut found: BTreeMap<u64, SearchHit> =
         found.into_iter().map(|found| (search::config_id(&found.0), found)).collect();
     let mut copies = Vec::new();
+    let mut sources = Vec::new();
     for item in items {
         // If an ID appears more than once, only its first entry is used.
         let Some((key, entry)) = found.remove(&item.id.value()) else { continue };
@@ -306,6 +321,7 @@ fn read_clone(request: &AdminRequest, cancellation: &Cancellation) -> Result<Clo
         };
         let data_id = or(item.data_id, key.data_id());
         let group = or(item.group, key.group());
+        sources.push(key);
         let key = params::checked_key(namespace.as_str(), &data_id, &group);
         let key = request.client.caller.authorize(key?);
         let key = key.map_err(Denied::redacted)?;
@@ -314,7 +330,7 @@ fn read_clone(request: &AdminRequest, cancellation: &Cancellation) -> Result<Clo
     if copies.is_empty() && omissions.is_empty() {
         return Err(CopyOutcome::NO_DATA.reject(version));
     }
-    Ok(ClonePlan { policy, copies, omissions })
+    Ok(ClonePlan { policy, copies, omissions, sources })
 }
 
 /// Builds the publish request for a clone. It keeps the type, content, application and description,

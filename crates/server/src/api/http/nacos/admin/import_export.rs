@@ -17,6 +17,7 @@ use super::clone_and_import::{CopyOutcome, publish_all, read_policy, target};
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, ConfigOperation, config};
 use crate::api::http::request::body;
+use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::{Response, attach_permit, malformed, respond};
 use crate::api::params;
 use crate::api::state::App;
@@ -92,9 +93,10 @@ pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> 
         // Shrink the memory reservation to the archive, which is all that stays until the response
         // is sent.
         permit.shrink_to(zip_bytes.len());
-        Ok((zip_bytes, permit, omitted))
+        let subject = AuditSubject::from_configs(&Vec::from_iter(found.iter().map(|it| &it.0)));
+        Ok((zip_bytes, permit, omitted, subject))
     });
-    let (zip_bytes, permit, omitted) = zip_bytes.await?;
+    let (zip_bytes, permit, omitted, subject) = zip_bytes.await?;
     let content_type = HeaderValue::from_static("application/octet-stream");
     let mut response = attach_permit(respond(StatusCode::OK, &content_type, zip_bytes), permit);
     let name = format!("attachment;filename=nacos_config_export_{}.zip", compact(now));
@@ -104,6 +106,7 @@ pub(super) async fn export(request: AdminRequest) -> Result<Response, ApiError> 
     if let Some(omitted) = omitted {
         response.headers_mut().insert("quorate-omitted", omitted);
     }
+    AuditSubject::attach(Some(subject), &mut response);
     Ok(response)
 }
 

@@ -95,7 +95,7 @@ impl NamingOperation {
 
     /// Returns whether the operation changes how the server runs, rather than a service or
     /// instance.
-    const fn affects_server(self) -> bool {
+    pub(super) const fn affects_server(self) -> bool {
         matches!(self, Self::SetSwitch | Self::SetLog)
     }
 

@@ -9,7 +9,7 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::{EarlyResponse, error_page, malformed};
 use crate::audit::AuditFilter;
-use crate::audit::paging::{AuditCursor, AuditPaging};
+use crate::audit::paging::{AuditCursor, AuditPaging, MAX_RECORDS};
 use crate::codec::form::{Form, FormParams};
 use crate::domain::access::audit::{self, AuditPage, ClusterAuditCheck};
 use crate::platform::clock;
@@ -61,10 +61,11 @@ fn parse_query(query: &str, path: &str) -> NativeResult<AuditQuery> {
         outcome: outcome.map_err(|_| {
             invalid("outcome", "expected done, refused, observed, failed or unfinished")
         })?,
+        ..AuditFilter::default()
     };
     let limit = text("limit")?.map(|text| {
-        let limit = text.parse().ok().filter(|limit| (1..=audit::MAX_RECORDS).contains(limit));
-        limit.ok_or_else(|| invalid("limit", &format!("expected 1 to {}", audit::MAX_RECORDS)))
+        let limit = text.parse().ok().filter(|limit| (1..=MAX_RECORDS).contains(limit));
+        limit.ok_or_else(|| invalid("limit", &format!("expected 1 to {}", MAX_RECORDS)))
     });
     let after = text("after")?.map(|text| {
         AuditCursor::parse(&text)
@@ -73,7 +74,7 @@ fn parse_query(query: &str, path: &str) -> NativeResult<AuditQuery> {
     let limit = limit.transpose()?;
     let after = after.transpose()?;
     let paging = (limit.is_some() || after.is_some())
-        .then(|| AuditPaging { limit: limit.unwrap_or(audit::MAX_RECORDS), after });
+        .then(|| AuditPaging { limit: limit.unwrap_or(MAX_RECORDS), after });
     Ok(AuditQuery { filter, paging })
 }
 
@@ -87,8 +88,8 @@ pub(crate) mod docs {
             .param(Param::text("since", "Maximum age of a record").default("24h"))
             .param(Param::integer("until", "Latest time of a record, as Unix time in milliseconds"))
             .param(Param::text("user", "Exact user name"))
-            .param(Param::matching("action", "the action"))
-            .param(Param::matching("resource", "the resource"))
+            .param(Param::matching("action", "the action or the route"))
+            .param(Param::matching("resource", "the resource or the details"))
             .param(Param::choice(
                 "outcome",
                 &["done", "refused", "observed", "failed", "unfinished"],
@@ -101,7 +102,7 @@ pub(crate) mod docs {
             .param(
                 Param::integer("limit", "Maximum number of records to return")
                     .with("minimum", 1)
-                    .with("maximum", audit::MAX_RECORDS),
+                    .with("maximum", MAX_RECORDS),
             )
             .param(Param::after())
             .response(

@@ -135,6 +135,7 @@ pub(crate) async fn log_out(request: NativeRequest) -> NativeResult<Json<Session
             action: "logout".to_owned(),
             resource: user.clone(),
             outcome: if result.is_ok() { Outcome::Done } else { Outcome::Failed },
+            ..AuditEvent::default()
         });
         if let Err(failure) = result {
             let mut rejection = request.failure_page(&failure);

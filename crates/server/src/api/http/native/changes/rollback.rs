@@ -193,7 +193,7 @@ impl ParsedRollback {
         let dry_run = self.mode == WriteMode::DryRun;
         if !dry_run {
             let outcome = if taken.is_ok() { Outcome::Done } else { Outcome::Failed };
-            write::audit(request, format!("revert rollout {id}"), outcome);
+            write::audit(request, "rollout revert", id, outcome);
         }
         let mut result = ChangesResult {
             revision: Some(taken?.0),

@@ -4,6 +4,7 @@
 use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
 
 use crate::api::http::native::pipeline::request::NativeRequest;
+use crate::api::http::response::audit_subject::describe_rollout;
 use crate::api::native_types::config::ChangesResult;
 use crate::audit::{AuditEvent, Outcome};
 use crate::auth::{Allowed, Write};
@@ -81,7 +82,7 @@ pub(super) async fn for_approval(
     let Created { rollout, is_new, warnings } =
         create::create(node, caller, new, request.app.deadline()).await?;
     if is_new {
-        audit(request, format!("create rollout {}", rollout.id), Outcome::Done);
+        audit(request, "rollout create", rollout.id, Outcome::Done);
     }
     Ok(ChangesResult {
         revision: Some(node.store().revision().0),
@@ -100,9 +101,12 @@ pub(super) fn restrict(error: RolloutError, unreadable: &UnreadableParts) -> Rol
     RolloutError::Failed(unreadable.restrict(failure))
 }
 
-/// Records an action on a rollout. The audit log has all of them, but omits the ordinary config
-/// changes of these routes.
-pub(super) fn audit(request: &NativeRequest, resource: String, outcome: Outcome) {
-    let action = format!("{} {}", request.parts.method, request.path());
-    request.app.audit.record(AuditEvent { actor: request.actor(), action, resource, outcome });
+/// Records an action on a rollout. The auth middleware does not record the requests of these routes.
+pub(super) fn audit(request: &NativeRequest, action: &str, rollout: u64, outcome: Outcome) {
+    request.audit(AuditEvent {
+        action: action.to_owned(),
+        resource: describe_rollout(&request.app.node, rollout),
+        outcome,
+        ..AuditEvent::default()
+    });
 }

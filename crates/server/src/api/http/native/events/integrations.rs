@@ -59,8 +59,8 @@ fn name(request: &NativeRequest) -> &str {
 
 /// Returns a response with the details for the audit record. The request body is not recorded,
 /// because it holds secrets.
-fn audited<T: Serialize>(request: &NativeRequest, body: &T, details: &Value) -> Json<T> {
-    ok(body).audited(AuditSubject::from_body(&request.client, details.to_string().as_bytes()))
+fn audited<T: Serialize>(body: &T, details: &Value) -> Json<T> {
+    ok(body).audited(Some(AuditSubject::from_json(details)))
 }
 
 /// Parses a JSON body. An empty body is an empty object.
@@ -89,7 +89,7 @@ pub(crate) async fn set_endpoint(request: NativeRequest) -> NativeResult<Json<En
     let app = &request.app;
     let settings = parse(&request)?;
     let endpoint = app.integrations.set_endpoint(name(&request), &settings, app.deadline()).await?;
-    Ok(audited(&request, &endpoint, &audited_endpoint(&endpoint)))
+    Ok(audited(&endpoint, &audited_endpoint(&endpoint)))
 }
 
 pub(crate) async fn delete_endpoint(
@@ -117,7 +117,7 @@ pub(crate) async fn set_webhook(request: NativeRequest) -> NativeResult<Json<Web
     let details = json!({
         "endpoint": webhook.endpoint, "filter": webhook.filter, "format": webhook.format,
     });
-    Ok(audited(&request, &webhook, &details))
+    Ok(audited(&webhook, &details))
 }
 
 pub(crate) async fn delete_webhook(
@@ -149,7 +149,7 @@ pub(crate) async fn skip_events(request: NativeRequest) -> NativeResult<Json<Web
     let SkipRequest { all } = parse(&request)?;
     let scope = if all { SkipScope::Backlog } else { SkipScope::NextEvent };
     let webhook = app.integrations.skip_events(name(&request), scope, app.deadline()).await?;
-    Ok(audited(&request, &webhook, &json!({"cursor": webhook.cursor})))
+    Ok(audited(&webhook, &json!({"cursor": webhook.cursor})))
 }
 
 pub(crate) async fn test_webhook(request: NativeRequest) -> NativeResult<Json<TestDelivery>> {

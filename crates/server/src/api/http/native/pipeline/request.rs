@@ -18,7 +18,7 @@ use crate::api::http::request::sender::Client;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, error_page};
 use crate::api::state::App;
-use crate::audit::Actor;
+use crate::audit::{Actor, AuditEvent};
 use crate::auth::Caller;
 use crate::codec::json_body;
 use crate::domain::operation::error::OperationError;
@@ -44,6 +44,12 @@ impl NativeRequest {
 
     pub(crate) const fn caller(&self) -> &Caller {
         &self.client.caller
+    }
+
+    /// Records an event with this request's caller and route.
+    pub(crate) fn audit(&self, event: AuditEvent) {
+        let route = format!("{} {}", self.parts.method, self.path());
+        self.app.audit.record(AuditEvent { actor: self.actor(), route, ..event });
     }
 
     /// Returns the caller's identity for the audit log.

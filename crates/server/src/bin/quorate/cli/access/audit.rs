@@ -2,6 +2,7 @@
 
 pub(in crate::cli) mod args;
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -9,7 +10,8 @@ use quorate::audit::AuditRecord;
 use quorate::audit::chain::ChainCheck;
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
-use quorate::domain::access::audit::{AuditPage, ClusterAuditCheck};
+use quorate::domain::access::audit::ClusterAuditCheck;
+use serde::{Deserialize, Serialize};
 
 use self::args::{AuditArgs, AuditCommand, AuditFilterFlags};
 use crate::cli::context::CommandContext;
@@ -19,6 +21,8 @@ use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, row, table};
 
 const DEFAULT_SINCE: Duration = Duration::from_hours(24);
+/// The largest page that the server returns, which is also the default of `--limit`.
+const MAX_PAGE_RECORDS: usize = 10_000;
 
 impl ApiCommand for AuditArgs {
     type Output = CommandOutput;
@@ -41,14 +45,49 @@ async fn list(
 ) -> Result<CommandOutput> {
     let since = after.since.or(before.since).unwrap_or(DEFAULT_SINCE);
     let mut path = format!("/quorate/v1/audit?since={}s", since.as_secs());
-    if let Some(user) = after.user.or(before.user) {
-        path.push_str(&format!("&user={}", encoded(&user)));
+    for (name, text) in [
+        ("user", after.user.or(before.user)),
+        ("action", after.action.or(before.action)),
+        ("resource", after.resource.or(before.resource)),
+        ("refused", (after.refused || before.refused).then(|| true.to_string())),
+    ] {
+        path.extend(text.map(|text| format!("&{name}={}", encoded(&text))));
     }
-    if after.refused || before.refused {
-        path.push_str("&refused=true");
+    let limit = after.limit.or(before.limit).map_or(MAX_PAGE_RECORDS, NonZeroUsize::get);
+    let list = read_pages(ctx, &path, limit).await?;
+    Ok(ctx.format_result(&list, format_records(&list)).into())
+}
+
+/// The merged pages of a query.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct AuditList {
+    /// Oldest first.
+    records: Vec<Received<AuditRecord>>,
+    is_cut: bool,
+    silent_nodes: usize,
+    #[serde(skip_serializing)]
+    next: Option<String>,
+}
+
+/// Follows the cursor until it has `limit` records. The server bounds what it examines for one
+/// page, so a page can be empty although older records match.
+async fn read_pages(ctx: &CommandContext, path: &str, limit: usize) -> Result<AuditList> {
+    let mut list = AuditList::default();
+    loop {
+        let page_size = (limit - list.records.len()).min(MAX_PAGE_RECORDS);
+        let after = list.next.as_deref().map(|next| format!("&after={}", encoded(next)));
+        let path = format!("{path}&limit={page_size}{}", after.unwrap_or_default());
+        let AuditList { records, is_cut, silent_nodes, next } = ctx.server.get_json(&path).await?;
+        list.records.extend(records.into_iter().rev());
+        list.silent_nodes = list.silent_nodes.max(silent_nodes);
+        list.is_cut = is_cut;
+        list.next = next;
+        if list.next.is_none() || list.records.len() >= limit {
+            list.records.reverse();
+            return Ok(list);
+        }
     }
-    let page: Received<AuditPage> = ctx.server.get_json(&path).await?;
-    Ok(ctx.format_result(&page, format_records(&page)).into())
 }
 
 async fn verify(ctx: &CommandContext) -> Result<CommandOutput> {
@@ -68,12 +107,14 @@ fn unresponsive_nodes_note(count: usize) -> String {
     }
 }
 
-fn format_records(page: &AuditPage) -> String {
+fn format_records(page: &AuditList) -> String {
     let mut rows = vec![row(["TIME", "USER", "ADDRESS", "ACTION", "RESOURCE", "OUTCOME", "COUNT"])];
-    for AuditRecord { time_ms, event, count, gray_name, .. } in &page.records {
+    for record in &page.records {
+        let AuditRecord { time_ms, event, count, gray_name, .. } = &**record;
         let resource = match gray_name {
             Some(name) => format!("{} (gray release {name})", event.resource),
-            None => event.resource.clone(),
+            None if event.details.is_empty() => event.resource.clone(),
+            None => format!("{} ({})", event.resource, event.details),
         };
         let cells: [&str; 7] = [
             &iso8601(*time_ms),
@@ -87,7 +128,7 @@ fn format_records(page: &AuditPage) -> String {
         rows.push(row(cells.map(or_dash)));
     }
     let truncation_note = if page.is_cut {
-        "older records are omitted: narrow the query with --since, --user or --refused\n"
+        "older records are omitted: raise --limit, or filter by --user, --action or --resource\n"
     } else {
         ""
     };

@@ -1,5 +1,6 @@
 //! Arguments of `quorate audit`.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -34,6 +35,15 @@ pub(super) struct AuditFilterFlags {
     /// Show only the records of this user
     #[arg(long)]
     pub(super) user: Option<String>,
+    /// Show only actions or routes that contain this text, or match this pattern with *
+    #[arg(long, value_name = "TEXT")]
+    pub(super) action: Option<String>,
+    /// Show only resources or details that contain this text, or match this pattern with *
+    #[arg(long, value_name = "TEXT")]
+    pub(super) resource: Option<String>,
+    /// Maximum number of records; the newest are shown [default: 10000]
+    #[arg(long, value_name = "ROWS")]
+    pub(super) limit: Option<NonZeroUsize>,
     /// Show only requests that were denied, or would be in enforce mode
     #[arg(long)]
     pub(super) refused: bool,

@@ -94,8 +94,8 @@ impl ExportArgs {
         omitted: &mut Vec<Omission>,
     ) -> Result<Vec<ResourceName>> {
         let filter = self.text.as_ref().map(|text| format!("name={}&", encoded(text)));
-        let path =
-            format!("/quorate/v1/configs?{}{}", ctx.namespace_query(), filter.unwrap_or_default());
+        let filter = filter.unwrap_or_default();
+        let path = format!("/quorate/v1/configs?export=true&{}{filter}", ctx.namespace_query());
         let mut names = Vec::new();
         let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
         let hidden = listed.iter().filter(|row| !row.is_readable()).count();

@@ -63,6 +63,24 @@ test("the audit log pages through every matching record exactly once", async () 
   await close();
 });
 
+test("the audit log finds a user's change behind 3,000 others, and names a request by its action", async () => {
+  await createUser(server, "early", { "public:*:*": "rw" });
+  const headers = { username: "early", password: PASSWORD };
+  const publish = (dataId) =>
+    fetch(`${server.address}/nacos/v1/cs/configs?group=G&dataId=${dataId}&content=x`, { method: "POST", headers });
+  await until("the first publish", async () => (await publish("first")).ok);
+  await server.fill("flood", 3000);
+  await publish("last");
+  await server.request("POST", "/nacos/v1/cs/capacity", { tenant: "flood", quota: 5000 });
+  const { page, close } = await world.enter("/console/audit?user=early&action=publish");
+  const both = "public:G:config/last,public:G:config/first";
+  await until("both publishes", async () => String(await column(page, 4)) === both);
+  await field(page, "Exact username").fill("");
+  await field(page, "Action").fill("POST /nacos/v1/cs/capacity");
+  await page.getByRole("row", { name: "capacity set namespace flood quota=5000" }).waitFor();
+  await close();
+});
+
 test("the audit log filters by user and outcome, and verifies every node", async () => {
   await createUser(server, "denied-app", { "dev:*:*": "r" });
   const headers = { username: "denied-app", password: PASSWORD };

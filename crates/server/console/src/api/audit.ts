@@ -9,7 +9,7 @@ const PATH = "/quorate/v1/audit";
 export const OUTCOMES = ["done", "refused", "observed", "failed", "unfinished"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
-/** The named actions. Any other is the method and path of a request. */
+/** The named actions. Records from releases up to 0.8 can have the method and path of a request instead. */
 export const ACTIONS = [
   "read",
   "write",
@@ -40,6 +40,55 @@ export const ACTIONS = [
   "auth mode",
   "auth rotate-keys",
   "access import",
+  "agent create",
+  "agent update",
+  "agent delete",
+  "backup download",
+  "backup run",
+  "cache refresh",
+  "capacity set",
+  "client reconnect",
+  "cluster change",
+  "cluster check",
+  "cluster finish-upgrade",
+  "cluster join",
+  "cluster keep",
+  "cluster snapshot",
+  "config clone",
+  "config export",
+  "encryption rotate",
+  "endpoint set",
+  "endpoint delete",
+  "instance register",
+  "instance update",
+  "instance health",
+  "instance deregister",
+  "log-level set",
+  "mcp create",
+  "mcp update",
+  "mcp delete",
+  "namespace create",
+  "namespace update",
+  "namespace delete",
+  "policy freeze",
+  "rollout create",
+  "rollout approve",
+  "rollout reject",
+  "rollout pause",
+  "rollout resume",
+  "rollout promote",
+  "rollout abort",
+  "rollout revert",
+  "service create",
+  "service update",
+  "service delete",
+  "switch set",
+  "webhook set",
+  "webhook delete",
+  "webhook resume",
+  "webhook rotate",
+  "webhook skip",
+  "webhook test",
 ];
 
 export type AuditRecord = Schemas["Audit"]["records"][number];
@@ -68,20 +117,26 @@ export interface AuditPage {
 
 const PAGE_SIZE = 50;
 
-/** Returns the newest matching records after the cursor. Skips empty pages, which can occur before the end. */
+/**
+ * Returns the newest matching records after the cursor. The server bounds what it examines for one response, so this
+ * follows the cursor until the page is full.
+ */
 export async function queryAuditLog(
   filter: AuditFilter,
   after: string | undefined,
   signal?: AbortSignal,
+  limit: number = PAGE_SIZE,
 ): Promise<AuditPage> {
-  const params = { ...withoutEmpty(filter), limit: PAGE_SIZE, after };
+  const params = { ...withoutEmpty(filter), limit, after };
   const { records, next, isCut, silentNodes } = await requestJson("GET", PATH, { params, signal });
-  if (records.length === 0 && next !== undefined && silentNodes === 0) return queryAuditLog(filter, next, signal);
+  const older =
+    next !== undefined && records.length < limit
+      ? await queryAuditLog(filter, next, signal, limit - records.length)
+      : { records: [], next, isTruncated: isCut && next === undefined, unreachableNodes: 0 };
   return {
-    records: records.toReversed(),
-    next,
-    isTruncated: isCut && next === undefined,
-    unreachableNodes: silentNodes,
+    ...older,
+    records: [...records.toReversed(), ...older.records],
+    unreachableNodes: Math.max(silentNodes, older.unreachableNodes),
   };
 }
 

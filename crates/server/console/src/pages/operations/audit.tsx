@@ -28,7 +28,8 @@ const actionName = (action: string): string =>
   translateServerText(action, `auditAction_${action.replace(/[ -]/g, "_")}`);
 
 function renderRow(record: AuditRecord, index: number): JSX.Element {
-  const { timeMs, user, credential, address, client, action, resource, grayName, outcome, count } = record;
+  const { timeMs, user, credential, address, client } = record;
+  const { action, route, resource, details, grayName, outcome, count } = record;
   return (
     <tr key={index}>
       <td class="nowrap muted">{formatDateTime(timeMs)}</td>
@@ -37,10 +38,13 @@ function renderRow(record: AuditRecord, index: number): JSX.Element {
           {user === "" ? t("anonymousCaller") : displayName(user)}
         </div>
       </td>
-      <td class="audit-action" title={action}>
+      <td class="audit-action" title={route ?? action}>
         {actionName(action)} {grayName !== undefined && <Badge tone="info">{t("gray")}</Badge>}
       </td>
-      <td class="grow mono">{resource}</td>
+      <td class="grow mono">
+        {resource}
+        {details !== undefined && <small class="cell-note">{details}</small>}
+      </td>
       <td class="nowrap">
         <Status tone={TONES[outcome]}>{t(`auditOutcome_${outcome}`)}</Status>{" "}
         {count > 1 && <span class="muted">{t("auditRepeated", { n: count })}</span>}

@@ -31,6 +31,7 @@ mod on_call;
 #[expect(dead_code, reason = "the cluster tests use the rest")]
 mod peer_links;
 mod reconnects;
+mod rejected_reads;
 mod rollouts;
 mod service_discovery_apps;
 mod spring;

@@ -131,7 +131,9 @@ async fn isolated_node_reports_only_empty_md5_to_grpc_listener() {
 async fn refresh(client: &mut GrpcClient, name: &str) -> Result<Value> {
     let body = json!({"dataId": name, "group": Key::new(name).group});
     let response = client.request_with("ConfigQueryRequest", &[("notify", "true")], &body).await?;
-    anyhow::ensure!(response.kind == "ConfigQueryResponse", "the connection is closing");
+    anyhow::ensure!(response.error_code() != 301, "the connection is closing");
+    // An SDK can take a failure of the normal type for empty content.
+    assert_eq!(response.kind == "ErrorResponse", response.error_code() == 500, "{response:?}");
     Ok(response.body[if response.is_success() { "content" } else { "errorCode" }].clone())
 }
 

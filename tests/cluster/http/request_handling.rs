@@ -123,7 +123,7 @@ async fn rate_limit_applies_per_address() {
         }
     };
     let rejected = within("a rate-limited request", READY_TIMEOUT, rejected).await;
-    assert_eq!((&*rejected.kind, rejected.error_code()), ("ConfigQueryResponse", 503));
+    assert_eq!((&*rejected.kind, rejected.error_code()), ("ErrorResponse", 503));
     let counted = wait_until("the rate limit metric", READY_TIMEOUT, async || {
         cluster.client(0).metric("quorate_requests_over_rate_total").await.ok()
     })

@@ -1,4 +1,4 @@
-//! Naming requests that a rate limit rejects.
+//! Naming requests and config reads that a rate limit rejects.
 
 use std::time::{Duration, Instant};
 
@@ -55,13 +55,20 @@ async fn rejected_naming_request_gets_delayed_error_response() {
         ("ServiceQueryRequest", "", "ErrorResponse"),
         ("ServiceListRequest", "", "ErrorResponse"),
         ("NamingFuzzyWatchRequest", "", "ErrorResponse"),
-        ("ConfigQueryRequest", "", "ConfigQueryResponse"),
+        ("ConfigQueryRequest", "", "ErrorResponse"),
+        ("ConfigPublishRequest", "", "ConfigPublishResponse"),
     ];
     within("the rejections", READY_TIMEOUT, join_all(requests.map(rejection))).await;
     // A denial is final, and another user has a limit of its own.
     let mut client = stream.share_connection();
     let denied = client.request_as(auth.token("one"), SUBSCRIBE, &body("s", "")).await.unwrap();
     assert_eq!((denied.kind.as_str(), denied.error_code()), ("SubscribeServiceResponse", 403));
+    let config = json!({"tenant": "dev", "group": "g", "dataId": "none"});
+    for (user, code) in [("one", 403), ("nacos", 300)] {
+        let read =
+            client.request_as(auth.token(user), "ConfigQueryRequest", &config).await.unwrap();
+        assert_eq!((read.kind.as_str(), read.error_code()), ("ConfigQueryResponse", code));
+    }
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use super::handler_context::{HandlerOutput, RequestContext};
 use super::http2::Message;
 use super::message_reader::NOTIFY;
 use super::outbox::topic::Module;
-use super::overload::{OVER_THRESHOLD, RejectionFormat, THROTTLE, naming_rejection};
+use super::overload::{OVER_THRESHOLD, RejectionFormat, THROTTLE, is_temporary, naming_rejection};
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{Server, ai_support, fuzzy_watch, lock, naming, requested_keys};
 use crate::api::client_connections;
@@ -87,7 +87,7 @@ impl RequestKind {
         }
     }
 
-    /// Returns the format of a rejection for rate or capacity.
+    /// Returns the format of a temporary rejection.
     const fn rejection_format(self) -> RejectionFormat {
         match self {
             Self::Instance
@@ -97,8 +97,9 @@ impl RequestKind {
             | Self::ServiceQuery
             | Self::ServiceList
             | Self::NamingFuzzyWatch => naming_rejection(),
+            // Up to 2.2.3, the Go SDK takes any failed `ConfigQueryResponse` for empty content.
+            Self::ConfigQuery => RejectionFormat::Generic,
             Self::Health
-            | Self::ConfigQuery
             | Self::ConfigPublish
             | Self::ConfigRemove
             | Self::ConfigListen
@@ -342,11 +343,11 @@ async fn serialize_response(
         }
         Ok(HandlerOutput { outcome, body }) => {
             let is_generic = kind.rejection_format() == RejectionFormat::Generic;
-            if let Err(rejection) = &outcome
-                && rejection.error == OVER_THRESHOLD
-            {
-                sleep(THROTTLE).await;
-                if is_generic {
+            if let Err(rejection) = &outcome {
+                if rejection.error == OVER_THRESHOLD {
+                    sleep(THROTTLE).await;
+                }
+                if is_generic && is_temporary(rejection.error) {
                     return rejection.clone().error_response();
                 }
             }

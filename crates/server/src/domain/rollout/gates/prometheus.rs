@@ -15,6 +15,8 @@ use crate::domain::policy::strategy::gate_spec::{COHORT, CONTROL};
 const MATCHES_NOTHING: &str = ".^";
 /// Maximum number of addresses to which a placeholder expands.
 const MAX_LISTED: usize = 1000;
+/// The prefix of a remark about a complete result. Prometheus 2.48 to 2.53 list these as warnings.
+const REMARK_PREFIX: &str = "PromQL info:";
 
 /// Replaces the placeholders in a query with regular expressions for the addresses of each group.
 pub(super) fn expand(query: &str, cohort: &BTreeSet<&str>, control: &BTreeSet<&str>) -> String {
@@ -50,7 +52,7 @@ fn pattern(group: &BTreeSet<&str>) -> String {
 struct QueryResponse {
     data: QueryData,
     /// Thanos and Mimir report here that a store did not respond.
-    warnings: Option<Vec<IgnoredAny>>,
+    warnings: Option<Vec<String>>,
     /// The same in `VictoriaMetrics`.
     #[serde(default, rename = "isPartial")]
     is_partial: bool,
@@ -97,7 +99,8 @@ pub(super) fn measure(status: u16, body: &[u8], bounds: ValueBounds) -> Measurem
         let message = "The response is not an instant vector of numbers or a scalar.";
         return Measurement::new(GateCode::NoData, message);
     };
-    if response.is_partial || response.warnings.is_some_and(|warnings| !warnings.is_empty()) {
+    let has_warning = response.warnings.iter().flatten().any(|it| !it.starts_with(REMARK_PREFIX));
+    if response.is_partial || has_warning {
         let message = "The response has warnings, so the result may be partial.";
         return Measurement::new(GateCode::NoData, message);
     }
@@ -177,6 +180,26 @@ mod tests {
             ("warnings", json!(null), GateCode::Ok),
         ] {
             let body = json!({field: value, "data": {"resultType": "scalar", "result": [1, "0"]}});
+            let bounds = ValueBounds { min: None, max: Some(1.0) };
+            assert_eq!(measure(200, body.to_string().as_bytes(), bounds).code, code, "{body}");
+        }
+    }
+
+    #[test]
+    fn remark_leaves_the_verdict_to_the_value() {
+        let remark = "PromQL info: metric might not be a counter, name does not end in \
+                      _total/_sum/_count/_bucket: \"order_errors\" (1:10)";
+        let dropped = "PromQL warning: encountered a mix of histograms and floats";
+        for (warnings, value, code) in [
+            (json!([remark]), "0", GateCode::Ok),
+            (json!([remark, remark]), "2", GateCode::OutOfRange),
+            (json!([remark, "store unavailable"]), "0", GateCode::NoData),
+            (json!([dropped]), "0", GateCode::NoData),
+            (json!([format!("store failed after {remark}")]), "0", GateCode::NoData),
+            (json!([{"message": remark}]), "0", GateCode::NoData),
+        ] {
+            let data = json!({"resultType": "scalar", "result": [1, value]});
+            let body = json!({"warnings": warnings, "data": data});
             let bounds = ValueBounds { min: None, max: Some(1.0) };
             assert_eq!(measure(200, body.to_string().as_bytes(), bounds).code, code, "{body}");
         }

@@ -7,4 +7,4 @@ mod external;
 mod labels;
 mod load;
 mod pods;
-mod rollback;
+pub(crate) mod rollback;

@@ -11,7 +11,7 @@ use crate::harness::{
 };
 
 /// Timeout for a rollout to reach a state on a busy machine.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts three nodes that sample clients 20 times as often as by default.
 pub(super) async fn fast_cluster() -> Cluster {

@@ -177,7 +177,7 @@ async fn check_deregistration(cluster: &Cluster, address: &str, instance_ip: &st
 }
 
 /// Responds to `GET /health` with the current status.
-async fn serve_health(listener: TcpListener, status: Arc<AtomicU16>) {
+pub(crate) async fn serve_health(listener: TcpListener, status: Arc<AtomicU16>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let (mut lines, mut code) = (BufReader::new(&mut stream).lines(), 404);
         while let Some(line) = lines.next_line().await.ok().flatten().filter(|it| !it.is_empty()) {

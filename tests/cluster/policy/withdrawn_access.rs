@@ -8,13 +8,13 @@ use crate::auth::oidc_tokens::{MockIssuer, Signer};
 use crate::harness::{Options, on_terminal};
 
 /// The namespace `dev` on one node. Its freeze holds rollouts until a test makes them due.
-struct FrozenNamespace {
-    auth: AuthCluster,
-    admin: Caller,
+pub(super) struct FrozenNamespace {
+    pub(super) auth: AuthCluster,
+    pub(super) admin: Caller,
 }
 
 impl FrozenNamespace {
-    async fn start(policy: &str) -> Self {
+    pub(super) async fn start(policy: &str) -> Self {
         let options = Options::default().long_write_deadline();
         let options = options.with("--rollout-check-interval", "100ms");
         let auth = AuthCluster::start_with(1, options).await;
@@ -24,34 +24,34 @@ impl FrozenNamespace {
         Self { auth, admin }
     }
 
-    async fn user(&self, name: &str, actions: &str) -> Caller {
+    pub(super) async fn user(&self, name: &str, actions: &str) -> Caller {
         self.admin.new_user(&self.auth, name, actions).await
     }
 
     /// Runs a command with the operator key, and returns the lines of its warnings about rollouts.
-    async fn run(&self, line: &str) -> Vec<String> {
+    pub(super) async fn run(&self, line: &str) -> Vec<String> {
         let output = admin_command(&self.auth.cluster, &line.split(' ').collect::<Vec<_>>()).await;
         assert!(output.success, "{line}: {output:?}");
         rollout_lines(&output.stderr)
     }
 
-    async fn unfreeze(&self) {
+    pub(super) async fn unfreeze(&self) {
         self.run("namespace unfreeze dev --emergency test").await;
     }
 }
 
-const FREEZE_ONLY: &str = r#"{"rules": [{"freeze": true}]}"#;
-const ONE_APPROVAL: &str = r#"{"rules": [{"approvals": 1, "freeze": true}]}"#;
+pub(super) const FREEZE_ONLY: &str = r#"{"rules": [{"freeze": true}]}"#;
+pub(super) const ONE_APPROVAL: &str = r#"{"rules": [{"approvals": 1, "freeze": true}]}"#;
 
 fn rollout_lines(text: &str) -> Vec<String> {
     text.lines().filter(|line| line.contains("rollout")).map(str::to_owned).collect()
 }
 
-async fn submit(author: &Caller, data_id: &str) -> u64 {
+pub(super) async fn submit(author: &Caller, data_id: &str) -> u64 {
     author.request(&json!({"changes": author.changes(GROUP, data_id, "new")})).await
 }
 
-fn approvers(rollout: &Value) -> Vec<&str> {
+pub(super) fn approvers(rollout: &Value) -> Vec<&str> {
     rollout["approvals"].as_array().unwrap().iter().map(|it| it["user"].as_str().unwrap()).collect()
 }
 
@@ -98,11 +98,10 @@ async fn rollout_starts_if_its_author_could_still_submit_it() {
     let dev = FrozenNamespace::start(FREEZE_ONLY).await;
     let cluster = &dev.auth.cluster;
     let mut ids = Vec::new();
-    for user in ["enabled", "recreated", "rotated", "spare", "writer"] {
+    for user in ["enabled", "rotated", "spare", "writer"] {
         ids.push(submit(&dev.user(user, "rw").await, user).await);
     }
     assert_eq!(dev.run("user disable enabled").await.len(), 1);
-    assert_eq!(dev.run("user remove recreated").await.len(), 1);
 
     let token = admin_ok(cluster, &["token", "add", "dev"]).await;
     ids.push(submit(&dev.admin.with_token(&token), "token").await);
@@ -126,8 +125,6 @@ async fn rollout_starts_if_its_author_could_still_submit_it() {
 
     for line in [
         "user enable enabled",
-        "user add recreated --generate",
-        "role bind recreated recreated",
         "user password rotated --generate",
         "role bind developer spare",
         "role unbind spare spare",

@@ -12,6 +12,7 @@
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
 //! - [`access`], [`affected`]: the current permissions of authors and reviewers, and the rollouts
 //!   that a change of access or of a policy would affect.
+//! - [`client_addresses`], [`address_phrase`]: the addresses that a masked reader does not see.
 //! - [`origin`]: the rollout that made a change in the history.
 //! - [`undo`]: the rollout whose revert can stand in for a rollback.
 //! - [`recovery`], [`redelivery`]: the clients after a rollback, and a second delivery to them.
@@ -19,8 +20,10 @@
 
 pub(crate) mod access;
 pub mod actions;
+mod address_phrase;
 pub(crate) mod admission;
 pub mod affected;
+pub(crate) mod client_addresses;
 pub(crate) mod controller;
 pub(crate) mod create;
 pub(crate) mod decision;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use quorate_core::model::kv::KvKey;
 use quorate_core::store::State;
+use quorate_core::time::Revision;
 
 use super::caller::{Caller, RequestOrigin};
 use super::reviewer::Person;
@@ -18,15 +19,22 @@ use crate::auth::session::Session;
 use crate::auth::session::store::account_permissions;
 
 impl Person {
-    /// Returns the caller that a new login of this user would have in `state`. A removed or disabled
-    /// user has no permissions. The result is unrestricted unless the user is local and the auth
-    /// mode is `enforce`.
-    pub(crate) fn current_caller(&self, state: &State) -> Caller {
+    /// Returns whether the local account that had this name at revision `at` has been removed. A later
+    /// account with the same name is another user.
+    pub(crate) fn is_removed(&self, state: &State, at: Revision) -> bool {
+        let entry = state.kv_entry(&records::user_key(&self.name));
+        self.is_local() && entry.is_none_or(|entry| entry.create_revision > at)
+    }
+
+    /// Returns the caller that a new login would have in `state`, for the user who had this name at
+    /// revision `at`. A removed or disabled user has no permissions. The result is unrestricted unless
+    /// the user is local and the auth mode is `enforce`.
+    pub(crate) fn current_caller(&self, state: &State, at: Revision) -> Caller {
         let record: Option<ModeRecord> = records::read(state, &records::mode_key());
         if !self.is_local() || record.and_then(|it| it.mode) != Some(AuthMode::Enforce) {
             return Caller::unrestricted();
         }
-        let user = self.account(state).filter(|user| !user.is_disabled);
+        let user = self.account(state).filter(|it| !it.is_disabled && !self.is_removed(state, at));
         let permissions =
             user.map_or_else(PermissionSet::default, |user| account_permissions(state, &user));
         let session = Arc::new(Session::permanent(&self.name, permissions));

@@ -1,23 +1,47 @@
 //! Checks that the author and the reviewers of a pending rollout still have their permissions.
+//!
+//! A record names its users, and a name can be reused. Revisions tell the accounts apart: the author's
+//! is older than the record, and each reviewer's is older than the record's last write, because every
+//! write drops the approvals of removed accounts.
 
 use std::collections::BTreeSet;
 
 use quorate_core::key::NamespaceId;
 use quorate_core::model::kv::{KvOp, Mutation, Precondition};
 use quorate_core::store::State;
+use quorate_core::time::Revision;
 
 use super::progress::RolloutState;
 use super::record::{Approval, Rollout};
+use super::storage::RolloutPhase;
 use crate::auth::authorization::reviewer::Person;
 use crate::auth::{Action, AiName};
 
-/// Maximum number of access records that a start expects to be unchanged. Users come before roles.
+/// Maximum number of access records that a write expects to be unchanged. Users come before roles.
 const MAX_PRECONDITIONS: usize = 1000;
+
+/// Returns the revision that created a pending rollout. That of a dry run is the current one.
+fn submitted_at(state: &State, rollout: &Rollout) -> Revision {
+    let entry = state.kv_entry(&RolloutPhase::Pending.key(rollout.id));
+    entry.map_or(state.header().revision, |entry| entry.create_revision)
+}
+
+/// Returns the revision of a pending rollout's last write.
+fn written_at(state: &State, rollout: &Rollout) -> Revision {
+    let entry = state.kv_entry(&RolloutPhase::Pending.key(rollout.id));
+    entry.map_or(state.header().revision, |entry| entry.modify_revision)
+}
+
+/// Returns whether a pending rollout cannot start because its author's account has been removed.
+pub(crate) fn is_author_removed(state: &State, rollout: &Rollout) -> bool {
+    let is_removed = |person: &Person| person.is_removed(state, submitted_at(state, rollout));
+    rollout.person.as_ref().is_some_and(is_removed) && !is_author_permitted(state, rollout)
+}
 
 /// Returns whether the author could still submit the rollout.
 pub(crate) fn is_author_permitted(state: &State, rollout: &Rollout) -> bool {
     let Some(person) = &rollout.person else { return true };
-    let author = person.current_caller(state);
+    let author = person.current_caller(state, submitted_at(state, rollout));
     // Unlike an action on a rollout, a write to the AI registry needs no read permission.
     let writes_name = |name: &String| {
         NamespaceId::parse(&rollout.namespace)
@@ -35,15 +59,21 @@ pub(crate) fn counted_approvals<'a>(state: &State, rollout: &'a Rollout) -> Vec<
     rollout.approvals.iter().filter(counts).collect()
 }
 
+/// Returns the approvals of a pending rollout that count now or can count again.
+pub(super) fn retained_approvals<'a>(state: &State, rollout: &'a Rollout) -> Vec<&'a Approval> {
+    let written = written_at(state, rollout);
+    rollout.approvals.iter().filter(|it| !it.person.is_removed(state, written)).collect()
+}
+
 fn may_review(state: &State, rollout: &Rollout, person: &Person) -> bool {
-    let reviewer = person.current_caller(state);
+    let reviewer = person.current_caller(state, written_at(state, rollout));
     let keys = rollout.keys();
     rollout.is_granted_by_name(&reviewer, Action::Review)
         || keys.iter().all(|key| reviewer.can_list_masked(key) && reviewer.can(key, Action::Review))
 }
 
-/// Returns the preconditions that reject a start if the permissions of the author or a reviewer have
-/// changed since `state`. Validation and the selection of clients can take seconds in between.
+/// Returns the preconditions that reject a write if the access of the author or a reviewer has changed
+/// since `state`. Before a start, validation and the selection of clients can take seconds.
 pub(super) fn preconditions(state: &State, rollout: &Rollout) -> Vec<KvOp> {
     let people = rollout.person.iter().chain(rollout.approvals.iter().map(|it| &it.person));
     let keys: BTreeSet<_> = people.flat_map(|person| person.access_records(state)).collect();
@@ -59,13 +89,14 @@ mod tests {
     use quorate_core::command::{Command, Outcome, Proposal, ProposalId};
     use quorate_core::model::kv::{KvKey, OPERATIONS_LEVEL};
     use quorate_core::store::Store;
-    use quorate_core::time::{Revision, Timestamp};
+    use quorate_core::time::Timestamp;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::auth::records::{mode_key, role_key, user_key};
     use crate::domain::operation::kv;
     use crate::domain::rollout::record::{PlannedChange, PlannedOperation};
+    use crate::domain::rollout::storage;
 
     fn apply(state: &mut State, command: Command) -> Outcome {
         let revision = Revision(state.header().revision.0 + 1);
@@ -144,6 +175,26 @@ mod tests {
             assert!(is_author_permitted(&state, &rollout), "{id}");
             assert_eq!(counted_approvals(&state, &rollout).len(), 1, "{id}");
         }
+    }
+
+    #[test]
+    fn new_account_inherits_neither_rollout_nor_approval() {
+        let mut state = with_permission("dev:*:*", "rwv");
+        let rollout = rollout("user ada", "ada", "G");
+        set(&mut state, RolloutPhase::Pending.key(rollout.id), &json!(rollout));
+        let standing = |state: &State| {
+            let approvals =
+                [counted_approvals, retained_approvals].map(|it| it(state, &rollout).len());
+            (is_author_permitted(state, &rollout), is_author_removed(state, &rollout), approvals)
+        };
+        set(&mut state, user_key("ada"), &json!({"roles": ["team"], "isDisabled": true}));
+        assert_eq!(standing(&state), (false, false, [0, 1]));
+        set(&mut state, user_key("ada"), &json!({"roles": ["team"]}));
+        assert_eq!(standing(&state), (true, false, [1, 1]));
+        apply(&mut state, Command::KvTransaction(vec![storage::delete(user_key("ada"))]));
+        assert_eq!(standing(&state), (false, true, [0, 0]));
+        set(&mut state, user_key("ada"), &json!({"isAdmin": true}));
+        assert_eq!(standing(&state), (false, true, [0, 0]));
     }
 
     #[test]

@@ -213,9 +213,7 @@ impl<'c> ActionContext<'c> {
                 if rollout.approvals.len() >= MAX_APPROVALS {
                     return Err(reject(format!("it already has {MAX_APPROVALS} approvals")));
                 }
-                // An LDAP user can take the place of a removed local user of the same name.
-                update.after.approvals.retain(|approval| approval.person.id != person.id);
-                update.after.approvals.push(Approval { person, time: context.date });
+                update.approval = Some(Approval { person, time: context.date });
                 update.record_transition("approved", "approved", source.note.clone());
                 return Ok(Some(update));
             }
@@ -382,7 +380,7 @@ pub(crate) async fn take_action(
             }
             return Ok((None, None));
         };
-        update.after.waivers.extend(skips_steps.then_some(RolloutWaiver::NoListeners));
+        update.skips_steps = skips_steps;
         let after = update.after.clone();
         let mut transaction = update.into_transaction(state)?;
         if action == RolloutAction::Revert {

@@ -8,6 +8,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::access::is_author_removed;
 use super::actions::{ActionContext, RolloutAction};
 use super::decision_context::changed_key;
 use super::error::RolloutError;
@@ -29,7 +30,7 @@ pub(crate) struct OpenChange {
 }
 
 /// Iterates over the open rollouts that can still publish their changes. A pending one cannot if
-/// one of its configs has changed.
+/// one of its configs has changed, or its author has been removed.
 fn open_rollouts<'a>(
     state: &'a State,
     namespace: Option<&'a str>,
@@ -39,7 +40,10 @@ fn open_rollouts<'a>(
         .flat_map(move |phase| phase.rollouts(state))
         .map(|stored| stored.rollout)
         .filter(move |it| namespace.is_none_or(|namespace| it.namespace == namespace))
-        .filter(move |it| it.progress.state.is_active() || changed_key(state, it).is_none())
+        .filter(move |it| {
+            it.progress.state.is_active()
+                || changed_key(state, it).is_none() && !is_author_removed(state, it)
+        })
 }
 
 /// Waits until this node has every acknowledged rollout.

@@ -4,12 +4,15 @@ use quorate_core::command::{ExpectedPolicy, Transaction};
 use quorate_core::model::kv::{KvOp, Precondition};
 use quorate_core::store::State;
 
+use super::address_phrase::AddressPhrase;
 use super::effects::{RolloutContents, needs_contents};
 use super::error::RolloutError;
 use super::gates::baseline::StepBaseline;
 use super::gates::report::GateCode;
 use super::progress::{PauseReason, RolloutState, Transition};
-use super::record::{PlannedOperation, Rollout, RolloutCause, RolloutWaiver, TimelineEntry};
+use super::record::{
+    Approval, PlannedOperation, Rollout, RolloutCause, RolloutWaiver, TimelineEntry,
+};
 use super::selection::StepSelection;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::{access, unstaged};
@@ -70,16 +73,6 @@ impl DecidedTransition {
     }
 }
 
-/// Lists the first addresses, and counts the others.
-pub(super) fn list_addresses(addresses: &[String]) -> String {
-    const LISTED: usize = 10;
-    let listed: Vec<_> = addresses.iter().take(LISTED).map(String::as_str).collect();
-    match addresses.len().saturating_sub(LISTED) {
-        0 => listed.join(", "),
-        others => format!("{} and {others} more", listed.join(", ")),
-    }
-}
-
 /// A change to a rollout that has not been proposed yet.
 #[derive(Debug)]
 pub(super) struct RolloutUpdate<'a> {
@@ -91,6 +84,9 @@ pub(super) struct RolloutUpdate<'a> {
     pub(super) baseline: Option<StepBaseline>,
     /// The first clients that have received the new content, in case of a rollback.
     pub(super) reached: Vec<String>,
+    /// The approval that the update adds, and whether its reviewer waives the steps.
+    pub(super) approval: Option<Approval>,
+    pub(super) skips_steps: bool,
     /// See [`DecidedTransition::detail`].
     detail: String,
 }
@@ -121,9 +117,17 @@ impl<'a> RolloutUpdate<'a> {
     /// Starts an update that `user` makes at the Unix time `date`.
     pub(super) fn new(before: &'a StoredRollout, user: &'a str, date: u64) -> Self {
         let after = Rollout { updated: date, ..before.rollout.clone() };
-        let reached = Vec::new();
-        let detail = String::new();
-        Self { before, after, user, event: None, baseline: None, reached, detail }
+        Self {
+            before,
+            after,
+            user,
+            event: None,
+            baseline: None,
+            reached: Vec::new(),
+            approval: None,
+            skips_steps: false,
+            detail: String::new(),
+        }
     }
 
     /// Makes the controller's change. Returns `None` if the rollout's state does not allow it.
@@ -145,8 +149,10 @@ impl<'a> RolloutUpdate<'a> {
             let (name, message) = if clients.is_empty() {
                 ("recovered", "The reached clients are healthy or have stopped.".to_owned())
             } else {
-                let clients = list_addresses(&clients);
-                ("unrecovered", format!("These clients are still unhealthy: {clients}."))
+                (
+                    "unrecovered",
+                    format!("These clients {}", AddressPhrase::UNHEALTHY.list(&clients)),
+                )
             };
             self.record_transition(name, name, message);
             self.after.unrecovered = Some(clients);
@@ -187,8 +193,7 @@ impl<'a> RolloutUpdate<'a> {
             ),
         };
         let period = if message.ends_with('.') { "" } else { "." };
-        let clients = list_addresses(&self.reached);
-        *message += &format!("{period} {reason} may need a restart: {clients}.");
+        *message += &format!("{period} {reason} {}", AddressPhrase::RESTART.list(&self.reached));
     }
 
     /// Records the check that a person overrules by resuming a paused rollout.
@@ -295,20 +300,38 @@ impl<'a> RolloutUpdate<'a> {
             event.actor.clone_from(&self.after.author);
             event.reason = Some(self.after.reason.clone()).filter(|reason| !reason.is_empty());
         }
-        if before.state == RolloutState::Pending && after.state != RolloutState::Pending {
-            let counted = access::counted_approvals(state, &self.before.rollout);
-            // The record does not say who waived the steps, so it may be this reviewer.
-            if counted.len() < self.before.rollout.approvals.len() {
-                self.after.waivers.remove(&RolloutWaiver::NoListeners);
-            }
-            self.after.approvals = counted.into_iter().cloned().collect();
+        let was_pending = before.state == RolloutState::Pending;
+        let is_pending = after.state == RolloutState::Pending;
+        if was_pending {
+            self.settle_approvals(state);
         }
         transaction.kv = self.record_writes();
-        if before.state == RolloutState::Pending && publishes {
+        if was_pending && (publishes || is_pending) {
             transaction.kv.extend(access::preconditions(state, &self.after));
         }
         transaction.kv.extend(self.event.map(ring::append));
         Ok(transaction)
+    }
+
+    /// Drops the approvals of a pending rollout that can never count again, and adds the new one.
+    fn settle_approvals(&mut self, state: &State) {
+        let before = &self.before.rollout;
+        let kept = if self.after.progress.state == RolloutState::Pending {
+            access::retained_approvals(state, before)
+        } else {
+            access::counted_approvals(state, before)
+        };
+        // The record does not say who waived the steps, so it may be a dropped reviewer.
+        if kept.len() < before.approvals.len() {
+            self.after.waivers.remove(&RolloutWaiver::NoListeners);
+        }
+        self.after.approvals = kept.into_iter().cloned().collect();
+        if let Some(approval) = self.approval.take() {
+            // A reviewer has one approval, even if the earlier one does not count now.
+            self.after.approvals.retain(|it| it.person.id != approval.person.id);
+            self.after.approvals.push(approval);
+            self.after.waivers.extend(self.skips_steps.then_some(RolloutWaiver::NoListeners));
+        }
     }
 
     fn record_writes(&self) -> Vec<KvOp> {

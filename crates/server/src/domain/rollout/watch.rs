@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_core::model::gray::RolloutRule;
 
+use super::address_phrase::AddressPhrase;
 use super::decision::{
     DecisionContext, SampleHistory, SampleSummary, SampleVerdict, StepDecision, decide_step,
 };
@@ -16,7 +17,7 @@ use super::gates::sample::ClientSample;
 use super::progress::{CohortSelection, PauseReason, RolloutState, Transition};
 use super::record::{CauseCode, Rollout, RolloutCause, RolloutWaiver};
 use super::selection::{MAX_SELECTED, spares_whole_applications};
-use super::update::{DecidedTransition, list_addresses};
+use super::update::DecidedTransition;
 use crate::domain::policy::strategy::step::OnUnknown;
 
 /// Maximum number of times that the gates restart the bake time of one step.
@@ -152,14 +153,13 @@ impl StepWatch {
         }
         self.refills += 1;
         let message = if added.is_empty() {
-            let addresses = list_addresses(&Vec::from_iter(report.interrupted.clone()));
-            format!(
-                "The bake time restarts, because clients with the change crashed or restarted: {addresses}."
-            )
+            let stops =
+                AddressPhrase::INTERRUPTED.list(&Vec::from_iter(report.interrupted.clone()));
+            format!("The bake time restarts, because clients with the change {stops}")
         } else {
             self.monitor.restart_external();
             let reason = report.blocking().map_or("", |gate| &gate.message);
-            format!("Added {} to the cohort. {reason}", list_addresses(&added))
+            format!("{} {reason}", AddressPhrase::ADDED.list(&added))
         };
         // A cohort of 0 would make the leader select again.
         let clients = (report.clients.cohort + added.len()).max(1);

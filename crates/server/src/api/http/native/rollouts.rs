@@ -34,7 +34,7 @@ use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::open::{self, OpenChange};
 use crate::domain::rollout::storage::StoredRollout;
-use crate::domain::rollout::{affected, query, recovery};
+use crate::domain::rollout::{affected, client_addresses, query, recovery};
 
 /// Returns the response for a failed operation on a rollout.
 pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
@@ -274,7 +274,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
     let warnings = affected::by_rollout(&app.node, &caller, id);
     let mut view = RolloutView { redelivery, warnings, ..view::detail(context, &stored) };
     if live.step == stored.rollout.progress.step && !view.state.has_ended() {
-        view.gates = live.gates;
+        view.gates = client_addresses::gates_shown_to(&caller, &stored.rollout, live.gates);
         view.clients = live.clients;
     }
     let mut progress = view::DiffProgress::default();
@@ -386,10 +386,7 @@ pub(crate) mod docs {
             "listOpenChanges",
             "List the configs that pending, running and paused rollouts change",
         )
-        .details(
-            "The read is linearizable. Pending rollouts that can no longer start, because a \
-             config has changed, are omitted.",
-        )
+        .details("The read is linearizable. Pending rollouts that can no longer start are omitted.")
         .param(
             Param::choice(
                 "consistency",

@@ -4,6 +4,7 @@ use quorate_core::store::State;
 
 use super::report::{Problem, ProblemSeverity, ProblemSubject};
 use crate::auth::Caller;
+use crate::domain::rollout::client_addresses;
 use crate::domain::rollout::progress::{PauseReason, RolloutState};
 use crate::domain::rollout::record::Rollout;
 use crate::domain::rollout::storage::{self, RolloutPhase, StoredRollout};
@@ -21,7 +22,7 @@ pub(super) fn check(state: &State, viewer: &Caller, now: u64) -> Vec<Problem> {
         .chain(RolloutPhase::Pending.rollouts(state))
         .chain(RolloutPhase::Active.rollouts(state))
         .filter(|stored| stored.rollout.is_listed_for(viewer))
-        .filter_map(|stored| problem(stored.rollout, now))
+        .filter_map(|stored| problem(client_addresses::shown_to(viewer, stored.rollout), now))
         .collect()
 }
 

@@ -8,6 +8,7 @@ use quorate_core::model::gray::RolloutRule;
 use super::report::{ClientsByVersion, GateCode, GateKind, GateResult, GateStatus};
 use super::sample::ClientSample;
 use super::stops::ApplicationClients;
+use crate::domain::rollout::address_phrase::AddressPhrase;
 
 /// The share of the cohort that must have the new content.
 const MIN_DELIVERED_PERCENT: usize = 90;
@@ -55,8 +56,9 @@ pub(super) fn evaluate(clients: &ApplicationClients<'_>, is_spared: bool) -> Opt
         || clients.size > 0 || clients.listening().all(|it| clients.sample.has_started(&it.client));
     if is_spared && is_shared && wanted < present && is_untested && has_started() {
         let message = format!(
-            "All {present} clients share the address {address:?}, so the step cannot select only \
-             some of them. Resume the rollout to send the change to all of them."
+            "All {present} clients {} cannot select only some of them. Resume the rollout to send \
+             the change to all of them.",
+            AddressPhrase::SHARED.quote(address)
         );
         return Some(GateResult { hold: true, ..result(GateCode::EmptyCohort, message) });
     }

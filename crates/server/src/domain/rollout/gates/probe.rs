@@ -9,6 +9,7 @@ use super::external::{CountingMode, Measurement};
 use super::report::GateCode;
 use super::sample::ClientSample;
 use super::share::ClientShare;
+use crate::domain::rollout::address_phrase::AddressPhrase;
 
 /// Maximum number of updated instances in one measurement, unless there are more applications.
 const MAX_TARGETS: usize = 200;
@@ -127,7 +128,8 @@ pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measuremen
         let probes = applications.entry(&target.application).or_default();
         let side = if target.is_updated { &mut probes.updated } else { &mut probes.control };
         side.count(usize::from(matches!(outcome, ProbeOutcome::Unhealthy(_))), 1);
-        let describe = |text| format!("{:?} at port {} {text}.", target.ip, target.port);
+        let describe =
+            |text| format!("{}{} {text}.", AddressPhrase::INSTANCE.quote(&target.ip), target.port);
         match outcome {
             ProbeOutcome::Unhealthy(text) if target.is_updated => {
                 probes.first_failure.get_or_insert_with(|| describe(text));
@@ -147,14 +149,13 @@ pub(crate) fn measure(plan: &ProbePlan, outcomes: &[ProbeOutcome]) -> Measuremen
         };
         let example = probes.first_failure.as_deref().unwrap_or_default();
         let message = format!(
-            "For {name}: {affected} of {of} instances in the cohort{others} are unhealthy. \
-             Instance {example}"
+            "For {name}: {affected} of {of} instances in the cohort{others} are unhealthy. {example}"
         );
         let code = if is_harmed(probes) { GateCode::BadStatus } else { GateCode::RequestFailed };
         return Measurement::new(code, message);
     }
     if let Some(reason) = not_sent {
-        return Measurement::new(GateCode::RequestFailed, format!("Instance {reason}"));
+        return Measurement::new(GateCode::RequestFailed, reason);
     }
     let mut all = ClientShare::default();
     applications.values().for_each(|it| all.count(it.updated.affected, it.updated.of));

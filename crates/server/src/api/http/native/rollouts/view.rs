@@ -6,8 +6,9 @@ use crate::codec::date::iso8601;
 use crate::domain::config::masking::{self, ContentDiff, NamespaceSecrets, RevealAuditor};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
-use crate::domain::rollout::access::{counted_approvals, is_author_permitted};
+use crate::domain::rollout::access::{counted_approvals, is_author_permitted, is_author_removed};
 use crate::domain::rollout::actions::ActionContext;
+use crate::domain::rollout::client_addresses;
 use crate::domain::rollout::decision::{StartDecision, WaitReason};
 use crate::domain::rollout::decision_context::{
     key_conflict, outdated_reason, required_approvals, start_decision,
@@ -27,7 +28,14 @@ const MAX_DIFF_TURNS: usize = 5;
 
 /// Returns the view of a rollout in a list.
 pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
+    RolloutView { timeline: Vec::new(), ..detail(context, stored) }
+}
+
+/// Returns the view of a single rollout, without the leader's measurements.
+pub(super) fn detail(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
     let rollout = &stored.rollout;
+    let Rollout { strategy, cause, unrecovered, timeline, .. } =
+        client_addresses::shown_to(context.caller, rollout.clone());
     let is_pending = rollout.progress.state == RolloutState::Pending;
     let required_approvals = if is_pending {
         required_approvals(context.state, rollout)
@@ -55,26 +63,22 @@ pub(super) fn summary(context: ActionContext<'_>, stored: &StoredRollout) -> Rol
         changes: rollout.changes.iter().map(change).collect(),
         registry_name: rollout.registry_name.clone(),
         strategy_name: rollout.strategy_name.clone(),
-        strategy: rollout.strategy.clone(),
+        strategy,
         required_approvals,
         approvals: counted_approvals(context.state, rollout).into_iter().map(approval).collect(),
         step: rollout.step(),
         step_started: rollout.step_started,
         bake_ends: rollout.bake_ends,
-        cause: rollout.cause.clone(),
+        cause,
         waiting: is_pending.then(|| waiting(context, rollout, required_approvals)),
         completed_revision: stored.completed_revision().map(|revision| revision.0),
         reverted: rollout.reverted.clone(),
         rolled_back_before: rollout.rolled_back_before,
-        unrecovered: rollout.unrecovered.clone(),
+        unrecovered,
         actions: context.available(stored),
+        timeline,
         ..RolloutView::default()
     }
-}
-
-/// Returns the view of a single rollout, without the leader's measurements.
-pub(super) fn detail(context: ActionContext<'_>, stored: &StoredRollout) -> RolloutView {
-    RolloutView { timeline: stored.rollout.timeline.clone(), ..summary(context, stored) }
 }
 
 fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> RolloutWait {
@@ -113,7 +117,9 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
         message +=
             &format!(" {} This rollout fails unless that one is rolled back first.", lock.message);
     }
-    if !is_author_permitted(context.state, rollout) {
+    if is_author_removed(context.state, rollout) {
+        message += " The rollout will not start, because its author's account was removed.";
+    } else if !is_author_permitted(context.state, rollout) {
         message += " The rollout will not start unless its author's access is restored.";
     }
     RolloutWait { code, message }

@@ -1,5 +1,6 @@
 //! Tests of the HTTP server: request handling, proxies, the console and the query API.
 
+mod allowed_hosts;
 mod body_errors;
 mod console;
 mod costly_input;

@@ -173,6 +173,22 @@ async fn proxy_without_headers_is_not_local() {
 
 #[tokio::test]
 #[ignore = "services: installs nginx"]
+async fn proxy_name_needs_allowed_hosts_or_another_source_address() {
+    let allowing = observing().with("--allowed-hosts", "nacos.example.com");
+    for (options, bind, status) in
+        [(observing(), "", 403), (allowing, "", 200), (observing(), "proxy_bind 127.0.0.2;", 200)]
+    {
+        let cluster = Cluster::start_standalone(&options).await;
+        let directives = format!("{bind} proxy_set_header Host $http_host; {FORWARDED_FOR}");
+        let nginx = Nginx::start(&cluster, &directives).await;
+        let response = nginx.client.call_with_host("nacos.example.com", "GET", "/console/").await;
+        let response = response.unwrap();
+        assert_eq!(response.status, status, "{options:?} {bind}: {response:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "services: installs nginx"]
 async fn console_works_when_proxy_drops_port_from_host() {
     let home = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_standalone(&super::enforcing_options(home.path())).await;

@@ -39,7 +39,7 @@ pub(crate) use self::ai::AiSettings;
 pub(crate) use self::backup::BackupSettings;
 use self::endpoint::Endpoint;
 pub(crate) use self::proxies::ProxyHeader;
-use self::proxies::networks;
+use self::proxies::{host_names, networks};
 use self::reader::{SettingsReader, parse_default};
 use self::schema::RawSettings;
 pub use self::secret::ClusterSecret;
@@ -69,6 +69,8 @@ pub struct Settings {
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) client_address_header: ProxyHeader,
+    /// Further names that a loopback listener accepts in `Host`.
+    pub(crate) allowed_hosts: Vec<String>,
     /// Networks that health checks may connect to. If empty, any address is allowed, except that an
     /// exposed node with enforced access control excludes its own and link-local addresses.
     pub(crate) probe_networks: Vec<IpNet>,
@@ -228,6 +230,7 @@ impl Settings {
         let trusted_proxies = reader.value_or_default("trusted_proxies", networks);
         let client_address_header =
             reader.value_or_default("client_address_header", ProxyHeader::parse);
+        let allowed_hosts = reader.value_or_default("allowed_hosts", host_names);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
         let outbound_networks = reader.value("outbound_networks", networks).unwrap_or_default();
         let tls = reader.tls();
@@ -284,6 +287,7 @@ impl Settings {
             http_idle_timeout,
             trusted_proxies,
             client_address_header,
+            allowed_hosts,
             probe_networks,
             outbound_networks,
             tls,

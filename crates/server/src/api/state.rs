@@ -1,5 +1,6 @@
 //! State shared by all protocols: the Raft node, client limits, metrics and naming.
 
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::client_connections::ClientConnections;
+use super::host_filter::{HostFilter, HostRejection};
 use super::http_failover::HttpFailover;
 use super::rate_limit::RateLimiters;
 use crate::audit::{Actor, AuditLog};
@@ -64,6 +66,9 @@ pub(crate) struct HttpSettings {
     /// Networks of the reverse proxies that may report a client's address.
     pub(crate) trusted_proxies: Vec<IpNet>,
     pub(crate) client_address_header: ProxyHeader,
+    /// The address that the HTTP listener is bound to.
+    pub(crate) listen_ip: IpAddr,
+    pub(crate) hosts: Arc<HostFilter>,
     /// TLS for the client ports.
     pub(crate) tls: Option<Arc<Tls>>,
 }
@@ -200,6 +205,24 @@ impl App {
     /// Fails unless this node's instance lists are complete. Call it before a response depends on them.
     pub(crate) async fn require_instance_lists(&self) -> Result<(), OperationError> {
         self.node.require_instance_lists(self.deadline()).await.map_err(OperationError::Read)
+    }
+
+    /// Checks the host name of a request against the current auth mode: see [`HostFilter::check`].
+    pub(crate) fn check_host<B>(
+        &self,
+        listener: IpAddr,
+        peer: IpAddr,
+        request: &hyper::Request<B>,
+    ) -> Result<(), HostRejection> {
+        // A starting node may not have applied the current mode yet.
+        let auth_state = || match self.auth.auth_state() {
+            AuthState::Off | AuthState::Observing if !self.node.has_started() => AuthState::Pending,
+            state @ (AuthState::Off
+            | AuthState::Observing
+            | AuthState::Pending
+            | AuthState::Enforcing) => state,
+        };
+        self.http.hosts.check(listener, peer, request, auth_state)
     }
 
     /// Creates the shared state.

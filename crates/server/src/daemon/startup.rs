@@ -24,6 +24,7 @@ use super::shutdown_signals::ShutdownSignals;
 use super::{
     background_tasks, client_limits, nacos_container, prepare_data_dir, sd_notify, shutdown,
 };
+use crate::api::host_filter::HostFilter;
 use crate::api::state::{self, App, AppParts};
 use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
@@ -127,7 +128,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     let app = App::new(AppParts {
         node: node.clone(),
         limits: limits(&settings, limiter),
-        http: http_settings(&settings),
+        http: http_settings(&settings, at.0.ip()),
         backup: settings.backup.clone(),
         ai_settings: settings.ai.clone(),
         auth: auth_settings(&settings, &node, &metrics),
@@ -301,8 +302,18 @@ fn limits(settings: &Settings, limiter: ConnectionLimiter) -> state::Limits {
     }
 }
 
-fn http_settings(settings: &Settings) -> state::HttpSettings {
+fn http_settings(settings: &Settings, listen_ip: IpAddr) -> state::HttpSettings {
+    let own = [
+        &settings.http_listen,
+        &settings.advertise,
+        &settings.advertise_http,
+        &settings.advertise_grpc,
+    ];
+    let names =
+        own.into_iter().map(|it| it.host().to_owned()).chain(settings.allowed_hosts.clone());
     state::HttpSettings {
+        listen_ip,
+        hosts: Arc::new(HostFilter::new(names.collect())),
         context_path: settings.context_path.clone(),
         trusted_proxies: settings.trusted_proxies.clone(),
         client_address_header: settings.client_address_header,

@@ -133,6 +133,10 @@ impl Endpoint {
         }
     }
 
+    pub(crate) fn host(&self) -> &str {
+        &self.host
+    }
+
     /// Returns the port, which is 0 if the listener may take any free port.
     pub(crate) const fn port(&self) -> u16 {
         self.port
@@ -194,7 +198,7 @@ fn port_number(port: &str) -> Result<u16, EndpointProblem> {
         .ok_or_else(|| EndpointProblem::InvalidPort(port.to_owned()))
 }
 
-fn host_name(host: &str) -> Result<String, EndpointProblem> {
+pub(super) fn host_name(host: &str) -> Result<String, EndpointProblem> {
     if host.is_empty() {
         return Err(EndpointProblem::NoHost);
     }

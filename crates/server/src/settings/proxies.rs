@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::endpoint::host_name;
 use super::error::ValueError;
 
 /// The header in which trusted proxies report the client address.
@@ -39,4 +40,17 @@ pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, ValueError> {
         })
     };
     parts.map(network).collect()
+}
+
+/// Parses a comma-separated list of host names, or `none`.
+pub(super) fn host_names(text: &str) -> Result<Vec<String>, ValueError> {
+    let parts = super::units::list(text).filter(|part| *part != "none");
+    let name = |part: &str| {
+        host_name(part).map_err(|_| {
+            let expected =
+                "a host name without a scheme, port or wildcard, such as nacos.example.com";
+            ValueError::unexpected(part, expected)
+        })
+    };
+    parts.map(name).collect()
 }

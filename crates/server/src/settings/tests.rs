@@ -401,6 +401,17 @@ fn context_path_and_trusted_proxies_are_validated() {
 }
 
 #[test]
+fn allowed_hosts_are_normalized_names() {
+    assert!(settings(&[]).unwrap().allowed_hosts.is_empty());
+    let parsed = settings(&[("allowed-hosts", "A.example., b.example")]).unwrap();
+    assert_eq!(parsed.allowed_hosts, ["a.example", "b.example"]);
+    for text in ["a.example:80", "http://a.example", "*.example"] {
+        let errors = settings(&[("allowed-hosts", text)]).unwrap_err().to_string();
+        assert!(errors.contains("without a scheme, port or wildcard"), "{errors}");
+    }
+}
+
+#[test]
 fn errors_of_all_sources_are_reported_together() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("q.toml");

@@ -8,6 +8,7 @@ export type ErrorCode =
   | "permission_denied"
   | "local_only"
   | "cross_site"
+  | "host_not_allowed"
   | "invalid_credentials"
   | "auth_unavailable"
   | "oidc_denied"
@@ -51,6 +52,7 @@ const MESSAGES: Record<ErrorCode, MessageKey> = {
   permission_denied: "forbidden",
   local_only: "localhostOnly",
   cross_site: "errorCrossSite",
+  host_not_allowed: "errorHostNotAllowed",
   invalid_credentials: "errorInvalidCredentials",
   auth_unavailable: "errorAuthUnavailable",
   oidc_denied: "errorOidcDenied",

@@ -10,6 +10,10 @@ export const ERRORS = {
     "The request was rejected as cross-site. If you use a reverse proxy, make it forward the Host header.",
     "请求被判定为跨站请求而遭拒绝。如果使用了反向代理，请让它转发 Host 请求头。",
   ],
+  errorHostNotAllowed: [
+    "The node does not accept this host name. Add it to the setting allowed_hosts.",
+    "节点不接受此主机名。请将其加入 allowed_hosts 设置。",
+  ],
   errorInvalidCredentials: ["Incorrect username or password.", "用户名或密码错误。"],
   errorAuthUnavailable: [
     "The server cannot verify credentials at the moment. Try again later.",

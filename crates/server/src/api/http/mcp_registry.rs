@@ -5,7 +5,7 @@
 mod handler;
 
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ pub(crate) fn spawn(tasks: &Supervisor, listener: TcpListener, app: &App) {
 async fn serve((listener, app, tasks): (Arc<TcpListener>, App, Supervisor)) {
     let limit = MAX_CONNECTIONS.min(app.connection_limiter().client_limit().div_ceil(4));
     let slots = Arc::new(Semaphore::new(limit));
-    let handler = McpRegistryHandler::new(app.clone());
+    let listen_ip = listener.local_addr().map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
+    let handler = McpRegistryHandler::new(app.clone(), listen_ip);
     loop {
         let (stream, peer) = accept(&listener).await;
         let slot = Arc::clone(&slots).try_acquire_owned().ok();

@@ -188,6 +188,11 @@ settings! {
             "Header that the trusted proxies set: X-Forwarded-For, X-Real-IP, Forwarded or auto. \
              The other headers are ignored. auto reads X-Forwarded-For and falls back to \
              X-Real-IP, which is safe only if the proxies always set X-Forwarded-For.";
+        "allowed_hosts" "allowed-hosts" "QUORATE_ALLOWED_HOSTS" "NAME,..." "none"
+            "Host names, such as that of a reverse proxy, that a loopback listener accepts while \
+             authentication is not enforced. IP addresses, names without a dot, names in \
+             /etc/hosts, *.localhost, host.docker.internal and the advertised names are always \
+             accepted.";
     }
     Cluster {
         "peers" "peers" "QUORATE_PEERS" "HOST:PORT,..." "none (single node)"

@@ -66,6 +66,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("advertise_http", "node-1:8848"),
     ("advertise_grpc", "node-1:9848"),
     ("trusted_proxies", "10.0.0.0/8,192.168.1.7"),
+    ("allowed_hosts", "nacos.example.com"),
     ("peers", "node-1:7848,node-2:7848,node-3:7848"),
     ("peer_listen", "0.0.0.0:7848"),
     ("advertise", "node-1:7848"),

@@ -13,6 +13,7 @@ use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use crate::api::host_filter::HostRejection;
 use crate::api::http::request::{client_address, forwarded};
 use crate::api::http::response::budget::charge_to_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
@@ -54,6 +55,8 @@ enum McpRegistryError {
     #[error("too many large responses in flight, try again later")]
     Overloaded,
     #[error(transparent)]
+    Host(#[from] HostRejection),
+    #[error(transparent)]
     Scan(#[from] ScanError),
     #[error(transparent)]
     McpCatalog(#[from] CatalogError),
@@ -76,7 +79,12 @@ impl McpRegistryError {
                 (StatusCode::BAD_REQUEST, ApiErrorCode::InvalidRequest)
             }
             Self::RateLimited => (StatusCode::TOO_MANY_REQUESTS, ApiErrorCode::RateLimited),
-            Self::Starting => (StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Starting),
+            Self::Host(HostRejection::NotAllowed(_)) => {
+                (StatusCode::FORBIDDEN, ApiErrorCode::HostNotAllowed)
+            }
+            Self::Starting | Self::Host(HostRejection::ModeUnknown) => {
+                (StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Starting)
+            }
             Self::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable),
             Self::Overloaded | Self::Scan(ScanError::Overloaded) => {
                 (StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Overloaded)
@@ -191,12 +199,14 @@ struct McpRegistryListMetadata {
 #[derive(Clone)]
 pub(super) struct McpRegistryHandler {
     app: App,
+    /// The address that the listener is bound to.
+    listen_ip: IpAddr,
     reads: Arc<FairQueue>,
 }
 
 impl McpRegistryHandler {
-    pub(super) fn new(app: App) -> Self {
-        Self { app, reads: Arc::new(FairQueue::new("catalog reads", READS)) }
+    pub(super) fn new(app: App, listen_ip: IpAddr) -> Self {
+        Self { app, listen_ip, reads: Arc::new(FairQueue::new("catalog reads", READS)) }
     }
 
     pub(super) async fn handle(&self, peer: IpAddr, request: Request<()>) -> Response {
@@ -213,6 +223,7 @@ impl McpRegistryHandler {
         mut request: Request<()>,
     ) -> Result<Response, McpRegistryError> {
         let app = &self.app;
+        app.check_host(self.listen_ip, peer, &request)?;
         if request.method() == Method::OPTIONS {
             return Ok(preflight());
         }

@@ -14,6 +14,7 @@ use super::auth::{self, RequestBody};
 use super::dispatch::respond_now;
 use super::response_future::ResponseFuture;
 use super::{ai_support, context_path};
+use crate::api::host_filter::HostRejection;
 use crate::api::http::console::{self, path_prefix};
 use crate::api::http::health;
 use crate::api::http::request::{client_address, forwarded};
@@ -42,6 +43,13 @@ pub(crate) fn handle<B>(
 where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
+    if let Err(rejection) = app.check_host(app.http.listen_ip, peer, &request) {
+        return respond_now(
+            app,
+            find_route(&request),
+            host_rejected(&rejection, request.uri().path()),
+        );
+    }
     forwarded::normalize(&mut request, peer, &app.http);
     if !context_path::needs_rewrite(&app.http.context_path, &request) {
         return handle_canonical(app, peer, last, request);
@@ -51,6 +59,17 @@ where
     let inner = request.uri().path().to_owned();
     let future = handle_canonical(app, peer, last, request);
     future.map(move |response| context_path::restore_path(response, &inner, &requested))
+}
+
+fn host_rejected(rejection: &HostRejection, path: &str) -> Response {
+    match rejection {
+        HostRejection::NotAllowed(_) => {
+            error_page(StatusCode::FORBIDDEN, &rejection.to_string(), path)
+                .with_code(ApiErrorCode::HostNotAllowed)
+        }
+        // Not 403, on which clients discard their cached data.
+        HostRejection::ModeUnknown => unavailable(STARTING),
+    }
 }
 
 /// Handles a request whose path has been rewritten to the default context path.
@@ -138,8 +157,8 @@ fn reject_early<B>(
     {
         return Some(unavailable(STALE));
     }
-    let is_cross_site =
-        spec.required_access.is_write() && client_address::is_cross_site(request.headers(), peer);
+    let is_cross_site = spec.required_access.is_write()
+        && client_address::is_cross_site(&app.http.hosts, request.headers(), peer);
     is_cross_site.then(|| {
         let message = "cross-site request rejected: a page from another site cannot make changes";
         error_page(StatusCode::FORBIDDEN, message, request.uri().path())

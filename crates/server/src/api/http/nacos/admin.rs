@@ -84,10 +84,7 @@ where
 /// Returns a 403 response if the route is for operators and the request is neither local nor
 /// authorized by a permission. Runs before the body is read.
 fn operator_denial(client: &Client, route: ConfigRoute, parts: &Parts) -> Option<Response> {
-    // With DNS rebinding, a page can make a local browser send any `GET`, so check the `Host` too.
-    let has_safe_host =
-        !parts.method.is_safe() || client_address::has_loopback_host(&parts.headers);
-    let is_here = || client_address::is_local(&parts.headers, client.peer) && has_safe_host;
+    let is_here = || client_address::is_local(&parts.headers, client.peer);
     let is_allowed = !route.is_for_operators() || client.caller.has_permission() || is_here();
     (!is_allowed).then(|| {
         let text = LOCAL_ONLY;

@@ -71,9 +71,7 @@ impl From<AccessChangeError> for ApiError {
 /// Returns whether the caller may administer access control while it is not enforced: the caller
 /// has the permission, or the request is local.
 pub(in crate::api::http) fn is_permitted_or_local(client: &Client, parts: &Parts) -> bool {
-    client.caller.has_permission()
-        || client_address::is_local(&parts.headers, client.peer)
-            && client_address::has_loopback_host(&parts.headers)
+    client.caller.has_permission() || client_address::is_local(&parts.headers, client.peer)
 }
 
 fn forbidden(reason: &str, version: ApiVersion) -> Response {

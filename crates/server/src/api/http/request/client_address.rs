@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use hyper::Uri;
 use hyper::header::{HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, USER_AGENT};
 use quorate_core::model::gray::ClientLabels;
 
 use super::forwarded::{FORWARDED_FOR, REAL_IP, is_forwarded};
 use super::sender::Client;
+use crate::api::host_filter::{HostFilter, has_loopback_host, is_loopback_authority};
 use crate::api::state::App;
 use crate::audit::Actor;
 use crate::auth::Caller;
@@ -90,8 +90,12 @@ pub(crate) fn actor(app: &App, client: &Client, headers: &HeaderMap) -> Actor {
 
 /// Returns whether a request comes directly from a program on this host. A forwarded request is never local,
 /// whatever address it reports, and neither is a browser request made by a page of another site.
+/// With DNS rebinding, only `Host` reveals such a page.
 pub(crate) fn is_local(headers: &HeaderMap, peer: IpAddr) -> bool {
-    is_localhost(peer) && !is_forwarded(headers) && !is_from_remote_page(headers)
+    is_localhost(peer)
+        && !is_forwarded(headers)
+        && has_loopback_host(headers)
+        && !is_from_remote_page(headers)
 }
 
 /// Returns whether a browser marks the request as coming from a non-loopback page.
@@ -135,26 +139,14 @@ pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
 ///
 /// With DNS rebinding, a remote page can point its own host name at this host and appear
 /// same-origin. A direct request from a browser on this host therefore also counts as cross-site
-/// unless its `Host` header is a loopback name.
-pub(crate) fn is_cross_site(headers: &HeaderMap, peer: IpAddr) -> bool {
+/// unless `hosts` accepts its `Host` header.
+pub(crate) fn is_cross_site(hosts: &HostFilter, headers: &HeaderMap, peer: IpAddr) -> bool {
     let site = header(headers, &FETCH_SITE);
     if site != Some("none") && !is_same_origin(headers) {
         return is_from_remote_page(headers);
     }
     let is_browser = site.is_some() || headers.contains_key(ORIGIN);
-    is_browser && is_localhost(peer) && !is_forwarded(headers) && !has_loopback_host(headers)
-}
-
-/// Returns whether the `Host` header (RFC 9110 §7.2) is `localhost` or a loopback address.
-pub(crate) fn has_loopback_host(headers: &HeaderMap) -> bool {
-    headers.get_all(HOST).iter().all(|host| host.to_str().is_ok_and(is_loopback_authority))
-}
-
-/// Returns whether an origin (RFC 6454 §7) or a `host:port` is `localhost` or a loopback address.
-fn is_loopback_authority(authority: &str) -> bool {
-    let authority = authority.parse::<Uri>();
-    let host = authority.as_ref().ok().and_then(Uri::host).unwrap_or_default();
-    host == "localhost" || quorate_core::ip::parse(host).is_some_and(|ip| ip.is_loopback())
+    is_browser && is_localhost(peer) && !is_forwarded(headers) && !hosts.accepts_headers(headers)
 }
 
 /// Returns the labels that select a gray release: the client address, and the requested tag or else
@@ -207,25 +199,10 @@ mod tests {
     }
 
     #[test]
-    fn loopback_hosts_are_recognized() {
-        for (host, expected) in [
-            ("localhost:8848", true),
-            ("127.0.0.1:8848", true),
-            ("127.9.9.9", true),
-            ("[::1]:8848", true),
-            ("quorate.example:8848", false),
-            ("", false),
-        ] {
-            let headers = HeaderMap::from_iter([(HOST, host.parse().unwrap())]);
-            assert_eq!(has_loopback_host(&headers), expected, "{host}");
-        }
-        assert!(has_loopback_host(&HeaderMap::new()));
-    }
-
-    #[test]
     fn cross_site_requests_are_detected() {
         let here = IpAddr::from([127, 0, 0, 1]);
         let there = IpAddr::from([10, 0, 0, 1]);
+        let hosts = HostFilter::new(vec!["allowed.example".to_owned()]);
         let evil = "http://evil.example";
         let own = "http://q.example:8848";
         // Each expected pair is the result for a browser on this host, then for one on another
@@ -241,6 +218,8 @@ mod tests {
             (&[("host", "evil.example"), ("origin", evil)], (true, false)),
             (&[("host", "evil.example"), ("sec-fetch-site", "same-origin")], (true, false)),
             (&[("host", "q.example:8848"), ("origin", own)], (true, false)),
+            (&[("host", "allowed.example"), ("origin", "http://allowed.example")], (false, false)),
+            (&[("host", "q.localhost"), ("sec-fetch-site", "same-origin")], (false, false)),
             // A request through a proxy is not subject to the DNS rebinding check of `Host`.
             (
                 &[("x-real-ip", "8.8.8.8"), ("origin", own), ("sec-fetch-site", "same-origin")],
@@ -259,7 +238,8 @@ mod tests {
             for (name, value) in sent {
                 headers.append(HeaderName::from_static(name), value.parse().unwrap());
             }
-            let found = (is_cross_site(&headers, here), is_cross_site(&headers, there));
+            let found =
+                (is_cross_site(&hosts, &headers, here), is_cross_site(&hosts, &headers, there));
             assert_eq!(found, expected, "{sent:?}");
         }
     }
@@ -289,6 +269,8 @@ mod tests {
         let here = IpAddr::from([127, 0, 0, 1]);
         for (sent, expected) in [
             (&[][..], true),
+            (&[("host", "localhost:8848")], true),
+            (&[("host", "page.example:8848")], false),
             (&[("x-forwarded-for", "127.0.0.1, ::1"), ("x-real-ip", "127.0.0.1")], false),
             (&[("x-real-ip", "::1")], false),
             (&[("x-forwarded-proto", "https")], false),

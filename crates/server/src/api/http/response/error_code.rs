@@ -43,6 +43,7 @@ error_codes! {
     PermissionDenied = "permission_denied",
     LocalOnly = "local_only",
     CrossSite = "cross_site",
+    HostNotAllowed = "host_not_allowed",
     InvalidCredentials = "invalid_credentials",
     AuthUnavailable = "auth_unavailable",
     OidcDenied = "oidc_denied",

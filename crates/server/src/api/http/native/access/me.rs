@@ -42,8 +42,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<CallerInfo
     };
     // Unless access control is enforced, anyone can read the cluster state, and only local callers
     // can change it.
-    let is_here = client_address::is_local(&request.parts.headers, request.client.peer)
-        && client_address::has_loopback_host(&request.parts.headers);
+    let is_here = client_address::is_local(&request.parts.headers, request.client.peer);
     let is_for_all = |area, action| {
         action == Action::Read && matches!(area, Area::Members | Area::Metrics | Area::State)
     };

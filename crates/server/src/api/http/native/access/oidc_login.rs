@@ -128,7 +128,7 @@ struct OidcRequest<T> {
 fn read<T: DeserializeOwned>(request: &NativeRequest) -> NativeResult<OidcRequest<T>> {
     let parts = &request.parts;
     let bad = |status, text: &str| request.error_page(status, text);
-    if client_address::is_cross_site(&parts.headers, request.client.peer) {
+    if client_address::is_cross_site(&request.app.http.hosts, &parts.headers, request.client.peer) {
         let text = "cross-site request rejected: a page from another site cannot log in";
         return Err(Box::new(bad(StatusCode::FORBIDDEN, text).with_code(ApiErrorCode::CrossSite)));
     }

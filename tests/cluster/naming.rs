@@ -4,6 +4,7 @@ mod batches;
 mod clock_set_back;
 pub(crate) mod dns;
 mod draining;
+mod field_edits;
 mod http_instances;
 mod long_pause;
 mod metadata_edit;

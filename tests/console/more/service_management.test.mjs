@@ -128,6 +128,7 @@ test("a service is created, validated against duplicates and deleted", async () 
   await field(form, "Service name").fill("has space");
   await form.getByText("cannot contain whitespace").waitFor();
   await field(form, "Service name").fill("planned");
+  assert.equal(await field(form, "Protection threshold").inputValue(), "-1");
   await field(form, "Protection threshold").fill("2");
   assert.ok(await button(form, "Create").isDisabled());
   await field(form, "Protection threshold").fill("0.3");
@@ -246,6 +247,100 @@ test("protection marks the unhealthy instances that it serves, until it is turne
   assert.equal((await clientList("shielded"))[0].healthy, false);
   await page.getByRole("link", { name: "Settings" }).click();
   await page.getByText("Off", { exact: true }).waitFor();
+  await close();
+});
+
+/** Returns the settings that are in effect, which Nacos's routes do not tell from a stored threshold of 0. */
+const nativeSettings = async (service) =>
+  JSON.parse(
+    await server.request("GET", "/quorate/v1/services/settings", { namespace: "prod", group: "DEFAULT_GROUP", service }),
+  );
+
+test("a first edit leaves protection off, and a threshold of 0 turns it on", async () => {
+  for (const [name, open, edit] of [
+    [
+      "first-metadata",
+      (page) => button(page, "Edit service"),
+      async (form) => {
+        await button(form, "Add entry").click();
+        await field(form, "Key 1").fill("team");
+      },
+    ],
+    ["first-timeout", (page) => button(row(page, "DEFAULT"), "Edit"), (form) => field(form, "Timeout (ms)").fill("900")],
+  ]) {
+    await register(name, { ip: DEAD_IP, healthy: false });
+    const before = await nativeSettings(name);
+    const { page, close } = await world.enter(servicePath(name, "settings"));
+    const form = page.getByRole("dialog");
+    await page.getByText("Off", { exact: true }).waitFor();
+    await open(page).click();
+    await edit(form);
+    await submit(form, "Save");
+    assert.notDeepEqual(await nativeSettings(name), before);
+    assert.equal((await clientList(name))[0].healthy, false, name);
+
+    await button(page, "Edit service").click();
+    await field(form, "Protection threshold").fill("0");
+    await submit(form, "Save");
+    await until("protection", async () => (await clientList(name))[0].healthy);
+    await close();
+  }
+});
+
+test("each field of the service and cluster dialogs changes alone", async () => {
+  await register("fields");
+  const healthChecker = { type: "HTTP", path: "/a", headers: "a:b", expectedResponseCode: 204, timeoutMs: 900 };
+  await postJson(server, "/quorate/v1/services/settings", {
+    namespace: "prod",
+    group: "DEFAULT_GROUP",
+    service: "fields",
+    protectThreshold: 0.3,
+    selector: "CONSUMER.label.a = PROVIDER.label.a",
+    metadata: { team: "a" },
+    cluster: { healthChecker, checkPort: 1, usesInstancePort: false, metadata: { rack: "7" } },
+  });
+  const expected = await nativeSettings("fields");
+  const cluster = expected.clusters.DEFAULT;
+  const { page, close } = await world.enter(servicePath("fields", "settings"));
+  const form = page.getByRole("dialog");
+  const [editService, editCluster] = [button(page, "Edit service"), button(row(page, "DEFAULT"), "Edit")];
+  for (const [open, label, record, name, value] of [
+    [editService, "Protection threshold", expected, "protectThreshold", 0.7],
+    [editService, "Value 1", expected.metadata, "team", "b"],
+    [editCluster, "Check path", cluster.healthChecker, "path", "/b"],
+    [editCluster, "Expected status", cluster.healthChecker, "expectedResponseCode", 201],
+    [editCluster, "Request headers", cluster.healthChecker, "headers", "c:d"],
+    [editCluster, "Timeout (ms)", cluster.healthChecker, "timeoutMs", 60],
+    [editCluster, "Check port", cluster, "checkPort", 2],
+    [editCluster, "Value 1", cluster.metadata, "rack", "8"],
+    [editCluster, "Use each instance's port", cluster, "usesInstancePort", true],
+  ]) {
+    await open.click();
+    await (value === true ? field(form, label).check() : field(form, label).fill(String(value)));
+    await submit(form, "Save");
+    record[name] = value;
+    assert.deepEqual(await nativeSettings("fields"), expected, label);
+  }
+  await close();
+});
+
+test("taking an instance offline and online, or saving it unchanged, does not pin its weight", async () => {
+  const address = `127.0.0.1:${server.ports[0]}`;
+  const weight = async () => (await clientList("unpinned")).find((it) => it.port === server.ports[0])?.weight;
+  await register("unpinned");
+  await register("unpinned", { port: server.ports[1] });
+  const { page, close } = await world.enter(servicePath("unpinned"));
+  await button(row(page, address), "Take offline").click();
+  await until("the instance is offline", async () => (await weight()) === undefined);
+  await button(row(page, address), "Bring online").click();
+  await until("the instance is online", async () => (await weight()) === 1);
+  await register("unpinned", { weight: 2 });
+  await until("the registered weight", async () => (await weight()) === 2);
+
+  await button(row(page, address), "Edit").click();
+  await submit(page.getByRole("dialog"), "Save");
+  await register("unpinned", { weight: 0 });
+  await until("the application has drained itself", async () => (await weight()) === 0);
   await close();
 });
 

@@ -28,8 +28,3 @@ export function createPatch(before: Record<string, string>, after: Record<string
   const changed = Object.entries(after).filter(([key, value]) => before[key] !== value);
   return Object.fromEntries([...removed.map((key) => [key, null] as const), ...changed]);
 }
-
-export const applyPatch = (entries: Record<string, string>, patch: KeyValuePatch): Record<string, string> =>
-  Object.fromEntries(
-    Object.entries({ ...entries, ...patch }).filter((entry): entry is [string, string] => entry[1] !== null),
-  );

@@ -3,6 +3,7 @@
 //!
 //! - [`instances`], [`services`], [`batch_update`], [`health_update`], [`switches`]: the operations.
 //! - [`connection_instances`], [`metadata_edit`]: a connection's deregistrations, and metadata edits.
+//! - [`settings_edit`]: changes single settings of a service, whereas [`services`] replaces them.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
 //! - [`draining`]: the precedence of operators, applications and heartbeats over `enabled`.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
@@ -33,6 +34,7 @@ pub(crate) mod publishers;
 pub mod search;
 pub(crate) mod service_info;
 pub(crate) mod services;
+pub(crate) mod settings_edit;
 pub(crate) mod state;
 pub(crate) mod subscribe;
 pub mod suspect_change;

@@ -23,6 +23,8 @@ use crate::domain::service_records::checker::CheckerSpec;
 const LOG_TARGET: &str = "quorate::domain::naming::records";
 /// The metadata key that controls whether instances expire without heartbeats.
 const CLIENT_BEAT: &str = "enableClientBeat";
+/// The protection threshold that turns protection off.
+const PROTECTION_OFF: f32 = -1.0;
 
 /// The health check settings and metadata of a Nacos cluster, which is a group of instances within
 /// a service.
@@ -42,6 +44,11 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Returns whether the check would connect to port 0.
+    pub(crate) fn lacks_check_port(&self) -> bool {
+        self.check_port == 0 && !self.uses_instance_port && self.checker != Checker::None
+    }
+
     pub(crate) fn checker_spec(&self) -> CheckerSpec {
         CheckerSpec { checker: self.checker.clone(), timeout_ms: self.timeout_ms }
     }
@@ -108,6 +115,24 @@ pub(crate) struct ServiceSettings {
     pub(crate) clusters: BTreeMap<String, Cluster>,
 }
 
+impl ServiceSettings {
+    /// Returns the settings that have the same effect as no record. The default differs: its
+    /// threshold of 0, which Nacos's routes store, turns protection on.
+    pub(crate) fn neutral(is_ephemeral: bool) -> Self {
+        Self { is_ephemeral, protect_threshold: PROTECTION_OFF, ..Self::default() }
+    }
+}
+
+/// Returns the length of `after` if it exceeds both `max` and the length of `before`, in UTF-16 units
+/// of all keys and values. Metadata that is already too long may thus shrink.
+pub(crate) fn excess_length(before: &Metadata, after: &Metadata, max: usize) -> Option<usize> {
+    let [before, after] = [before, after].map(|metadata| {
+        let texts = metadata.iter().flat_map(|(name, value)| [name, value]);
+        texts.flat_map(str::encode_utf16).count()
+    });
+    (after > max.max(before)).then_some(after)
+}
+
 /// An operator's override for an instance. It applies whichever client registers the instance.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InstanceOverride {
@@ -132,13 +157,7 @@ impl InstanceOverride {
     /// # Errors
     /// The keys and values grow beyond `max` UTF-16 units.
     pub(crate) fn check_growth(&self, merged: &Metadata, max: usize) -> Result<(), NamingError> {
-        let [before, after] = [&self.metadata, merged].map(|metadata| {
-            let texts = metadata.iter().flat_map(|(name, value)| [name, value]);
-            texts.flat_map(str::encode_utf16).count()
-        });
-        if after <= max.max(before) {
-            return Ok(());
-        }
+        let Some(after) = excess_length(&self.metadata, merged, max) else { return Ok(()) };
         let text = format!(
             "the metadata set on the instance would have {after} characters; the limit is {max} \
              (max_metadata), so remove a key first"
@@ -149,6 +168,18 @@ impl InstanceOverride {
     /// Returns whether the instance is enabled, given the value that it registered.
     pub(crate) const fn enables(&self, is_self_enabled: bool) -> bool {
         self.enabled && (is_self_enabled || !self.yields)
+    }
+
+    /// Returns whether the override changes nothing about a registration, and yields to the next one's
+    /// enabled state.
+    pub(crate) fn is_redundant_for(&self, registered: &Instance) -> bool {
+        self.enabled
+            && self.yields
+            && self.weight == registered.weight
+            && self
+                .metadata
+                .iter()
+                .all(|(name, value)| registered.metadata.get(name) == Some(value))
     }
 
     /// Returns an override that leaves the instance's own values unchanged.

@@ -1,7 +1,7 @@
 //! Handlers of Quorate's own HTTP API, `/quorate/v1`.
 //!
 //! - [`pipeline`]: the steps that all routes share, and the request and result of a handler.
-//! - [`configs`], [`services`], [`locks`], [`ai`]: the kinds of data.
+//! - [`configs`], [`services`], [`service_settings`], [`locks`], [`ai`]: the kinds of data.
 //! - [`changes`]: atomic changes, rollback and point-in-time restore.
 //! - [`rollouts`]: approved, scheduled and staged changes.
 //! - [`policy`]: namespace policies, freezes and the emergency bypass.
@@ -23,4 +23,5 @@ pub(super) mod openapi;
 pub(super) mod pipeline;
 pub(super) mod policy;
 pub(super) mod rollouts;
+pub(super) mod service_settings;
 pub(super) mod services;

@@ -57,6 +57,10 @@ pub(crate) fn instance_id(id: &str) -> Result<(), ParamError> {
     INSTANCE_ID.check(id)
 }
 
+pub(crate) fn cluster(name: &str) -> Result<(), ParamError> {
+    CLUSTER.check(name)
+}
+
 /// Checks the IP address and cluster name of an instance.
 pub(crate) fn address(ip: &str, cluster: &str) -> Result<(), ParamError> {
     CLUSTER.check(cluster)?;

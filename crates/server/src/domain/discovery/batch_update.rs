@@ -1,6 +1,8 @@
 //! Atomically updates the overrides (attributes set by an operator) of several instances in one
 //! service.
 
+use std::collections::BTreeMap;
+
 use quorate_core::naming::{ChangeCause, Instance, InstanceAddress, Metadata, ServiceKey};
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -12,7 +14,7 @@ use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
-use crate::domain::service_records::{self, InstanceOverride};
+use crate::domain::service_records::InstanceOverride;
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
 #[derive(Debug, Clone, Default)]
@@ -26,37 +28,48 @@ pub(crate) struct InstanceUpdate {
 }
 
 impl InstanceUpdate {
-    fn apply_to(&self, before: &InstanceOverride) -> InstanceOverride {
+    fn is_empty(&self) -> bool {
+        self.weight.is_none()
+            && self.enabled.is_none()
+            && self.put.is_empty()
+            && self.removed.is_empty()
+    }
+
+    /// Applies the update. An entry that repeats what the instance registered is not added.
+    fn apply_to(&self, before: &InstanceOverride, registered: &[Instance]) -> InstanceOverride {
+        let is_change = |(name, value): &(&str, &str)| {
+            before.metadata.get(name).is_some()
+                || registered.iter().any(|it| it.metadata.get(name) != Some(*value))
+        };
+        let put: Metadata = self.put.iter().filter(is_change).collect();
         InstanceOverride {
             weight: self.weight.unwrap_or(before.weight),
-            metadata: before.metadata.with(&self.put).without(&self.removed),
+            metadata: before.metadata.with(&put).without(&self.removed),
             ..*before
         }
     }
 }
 
-/// Returns the instances at these addresses, or an error if one is missing.
-fn find(
-    node: &Node,
-    key: &ServiceKey,
-    addresses: &[InstanceAddress],
-) -> Result<Vec<Instance>, NamingError> {
-    let existing = service_records::snapshot(node, key).instances;
-    let find = |address: &InstanceAddress| {
-        let found = existing.iter().find(|it| it.instance_address() == *address).cloned();
-        let InstanceAddress { ip, port, cluster } = address;
-        let absent = || {
-            format!(
-                "instance {ip}:{port} not found in cluster {cluster} of service {}",
-                key.grouped_name()
-            )
-        };
-        found.ok_or_else(|| NamingError::not_found(NamingCode::NoInstance, absent()))
-    };
-    addresses.iter().map(find).collect()
+/// Returns the registrations at each address. Several clients can register the same one.
+fn registrations(node: &Node, key: &ServiceKey) -> BTreeMap<InstanceAddress, Vec<Instance>> {
+    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for instance in draining::registered(node, key) {
+        all.entry(instance.instance_address()).or_default().push(instance);
+    }
+    all
 }
 
-/// Updates the overrides of existing instances, and returns the revision of the write.
+fn not_found(
+    key: &ServiceKey,
+    InstanceAddress { ip, port, cluster }: &InstanceAddress,
+) -> NamingError {
+    let service = key.grouped_name();
+    let text = format!("instance {ip}:{port} not found in cluster {cluster} of service {service}");
+    NamingError::not_found(NamingCode::NoInstance, text)
+}
+
+/// Updates the overrides of existing instances, and returns the revision of the write. An override
+/// that no longer changes anything is deleted, because it would keep fixing the weight.
 pub(crate) async fn change(
     node: &Node,
     key: &Allowed<Write, ServiceKey>,
@@ -65,29 +78,42 @@ pub(crate) async fn change(
     max_metadata: usize,
     deadline: Moment,
 ) -> Result<Revision, NamingError> {
-    if find(node, key, addresses).is_err() {
-        // The instances may have just been registered on another node, so catch up and look again.
+    // The outcome depends on the registered values, which may have just changed on another node.
+    // Only a drain does not wait for a slow peer, because its override is stored in any case.
+    let is_drain = change.enabled == Some(false);
+    let mut all = registrations(node, key);
+    if !is_drain || addresses.iter().any(|address| !all.contains_key(address)) {
         wait_for_registrations(node, deadline).await?;
+        all = registrations(node, key);
     }
-    let instances = find(node, key, addresses)?;
     let subject = Subject::Service(ServiceKey::clone(key));
-    let self_enabled = draining::self_enabled(node, key);
-    let apply = |before: InstanceOverride| {
-        let after = change.apply_to(&before);
-        before.check_growth(&after.metadata, max_metadata).map(|()| after)
-    };
     let changed = update_kv(node, subject, deadline, |state| {
         let mut writes = Vec::new();
         let mut effects = Vec::new();
-        for it in &instances {
-            let kv_key = draining::override_key(key, it);
-            let address = it.instance_address();
-            let initial = InstanceOverride::neutral_for(it);
-            let own = self_enabled.contains(&address);
-            let (edit, effect) =
+        for address in addresses {
+            let registered = all.get(address).map(Vec::as_slice).unwrap_or_default();
+            let first = registered.first().ok_or_else(|| not_found(key, address))?;
+            if change.is_empty() {
+                continue;
+            }
+            let kv_key = draining::override_key(key, first);
+            // A new override leaves the enabled state to the application.
+            let initial = InstanceOverride {
+                weight: first.weight,
+                yields: true,
+                ..InstanceOverride::default()
+            };
+            let own = registered.iter().any(|it| it.enabled);
+            let apply = |before: InstanceOverride| {
+                let after = change.apply_to(&before, registered);
+                before.check_growth(&after.metadata, max_metadata).map(|()| after)
+            };
+            let edit =
                 draining::edit_override(state, kv_key, &initial, own, change.enabled, apply)?;
+            let is_redundant = registered.iter().all(|it| edit.after.is_redundant_for(it));
+            let (edit, effect) = if is_redundant { edit.clear() } else { edit.store() };
             writes.extend(edit);
-            effects.extend(effect.map(|effect| (address, effect)));
+            effects.extend(effect.map(|effect| (address.clone(), effect)));
         }
         Ok::<_, NamingError>((writes, effects))
     });
@@ -111,7 +137,7 @@ mod tests {
             metadata: metadata(&[("a", "1"), ("b", "2")]),
             yields: true,
         };
-        assert_eq!(InstanceUpdate::default().apply_to(&before), before);
+        assert_eq!(InstanceUpdate::default().apply_to(&before, &[]), before);
         let change = InstanceUpdate {
             weight: Some(0.5),
             enabled: None,
@@ -119,6 +145,6 @@ mod tests {
             removed: metadata(&[("b", "")]),
         };
         let after = InstanceOverride { weight: 0.5, metadata: metadata(&[("a", "3")]), ..before };
-        assert_eq!(change.apply_to(&before), after);
+        assert_eq!(change.apply_to(&before, &[]), after);
     }
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
 use quorate_core::naming::{ChangeEffect, ClientId, Instance, InstanceAddress, ServiceKey};
 use quorate_core::store::State;
+use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
@@ -29,15 +30,46 @@ const fn delete(key: KvKey, precondition: Precondition) -> KvOp {
     KvOp { key, precondition, mutation: Mutation::Delete }
 }
 
-/// Returns the addresses whose own registration is enabled, regardless of overrides.
-pub(super) fn self_enabled(node: &Node, key: &ServiceKey) -> BTreeSet<InstanceAddress> {
+/// Returns a service's instances as they were registered, without overrides.
+pub(super) fn registered(node: &Node, key: &ServiceKey) -> Vec<Instance> {
     let persistent = service_records::instances(&node.store().snapshot(), key);
-    let all = persistent.into_iter().map(|it| it.value).chain(node.naming().view(key).instances);
-    all.filter(|it| it.enabled).map(|it| it.instance_address()).collect()
+    persistent.into_iter().map(|it| it.value).chain(node.naming().view(key).instances).collect()
 }
 
-/// Returns the writes of an operator's change to an override, and its effect. `initial` stands in
-/// for a missing override. Only an explicit `enabled` ends a hold or overrules the application.
+/// Returns the addresses whose own registration is enabled, regardless of overrides.
+pub(super) fn self_enabled(node: &Node, key: &ServiceKey) -> BTreeSet<InstanceAddress> {
+    registered(node, key).iter().filter(|it| it.enabled).map(Instance::instance_address).collect()
+}
+
+/// An operator's change to an override.
+pub(super) struct OverrideEdit {
+    pub(super) after: InstanceOverride,
+    kv_key: KvKey,
+    /// The revision of the stored override, if there is one.
+    revision: Option<Revision>,
+    /// The deletion of the hold, if the change ends it.
+    writes: Vec<KvOp>,
+    effect: Option<ChangeEffect>,
+}
+
+impl OverrideEdit {
+    /// Returns the writes that store the override, and their effect.
+    pub(super) fn store(mut self) -> (Vec<KvOp>, Option<ChangeEffect>) {
+        self.writes.push(kv::put(self.kv_key, &self.after, self.revision));
+        (self.writes, self.effect)
+    }
+
+    /// Returns the writes that leave the instance without an override, and their effect.
+    pub(super) fn clear(mut self) -> (Vec<KvOp>, Option<ChangeEffect>) {
+        // The precondition also detects an override that this node has not applied yet.
+        let precondition = self.revision.map_or(Precondition::Absent, Precondition::Written);
+        self.writes.push(delete(self.kv_key, precondition));
+        (self.writes, self.effect)
+    }
+}
+
+/// Applies an operator's change to an override. `initial` stands in for a missing override.
+/// Only an explicit `enabled` ends a hold or overrules the application.
 pub(super) fn edit_override(
     state: &State,
     kv_key: KvKey,
@@ -45,7 +77,7 @@ pub(super) fn edit_override(
     is_self_enabled: bool,
     enabled: Option<bool>,
     change: impl FnOnce(InstanceOverride) -> Result<InstanceOverride, NamingError>,
-) -> Result<(Vec<KvOp>, Option<ChangeEffect>), NamingError> {
+) -> Result<OverrideEdit, NamingError> {
     let (mut before, at) = match instance_override(state, &kv_key) {
         Some(Versioned { value, revision }) => (value, Some(revision)),
         None => (initial.clone(), None),
@@ -63,13 +95,12 @@ pub(super) fn edit_override(
         // Delete the hold even if this node has not applied it yet.
         writes.push(delete(hold, Precondition::Any));
     }
-    writes.push(kv::put(kv_key, &after, at));
     let effect = match (before.enables(is_self_enabled) && !is_held, enabled) {
         (true, Some(false)) => Some(ChangeEffect::Disabled),
         (false, Some(true)) => Some(ChangeEffect::Enabled),
         _ => (before != after).then_some(ChangeEffect::Updated),
     };
-    Ok((writes, effect))
+    Ok(OverrideEdit { after, kv_key, revision: at, writes, effect })
 }
 
 /// Prepares for a registration, which has no `client` if it is persistent. An override yields from

@@ -356,7 +356,7 @@ async fn retain_empty_service(node: &Node, key: &ServiceKey, deadline: Instant) 
     if settings.is_some() || !instances.is_empty() {
         return;
     }
-    let value = service_records::ServiceSettings::default();
+    let value = service_records::ServiceSettings::neutral(false);
     let mut write = kv::put(service_records::service_key(key), &value, None);
     if let Mutation::Put { ttl_ms: lifetime_ms, .. } = &mut write.mutation {
         *lifetime_ms = Some(EMPTY_SERVICE_TTL_MS);
@@ -436,6 +436,7 @@ pub(crate) async fn update_override(
     let changed = update_kv(node, subject, deadline, |state| {
         let change = |before| Ok(change(before));
         draining::edit_override(state, kv_key.clone(), initial, is_self_enabled, enabled, change)
+            .map(draining::OverrideEdit::store)
     });
     if let (Some(effect), _) = changed.await? {
         node.naming().record_change(key, address, effect, ChangeCause::Operator);

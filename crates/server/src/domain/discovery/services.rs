@@ -120,17 +120,22 @@ pub(crate) async fn set_cluster(
         let text = format!("service not found groupName: {group},serviceName: {service}");
         return Err(NamingError::new(NamingCode::Server, text));
     }
-    // An older node would ignore the timeout, and drop it when it rewrites the settings.
-    let required = DELIVERY_LEVEL;
-    let has = node.feature_level();
-    if cluster.timeout_ms.is_some() && has < required {
-        return Err(OperationError::FeatureLevel { required, has }.into());
-    }
+    check_feature_level(node, &cluster)?;
     change(node, key, deadline, |mut before| {
         before.clusters.insert(name.to_owned(), cluster.clone());
         before
     })
     .await
+}
+
+/// Rejects a timeout while an older node would ignore it, and drop it when it rewrites the settings.
+pub(super) fn check_feature_level(node: &Node, cluster: &Cluster) -> Result<(), OperationError> {
+    let required = DELIVERY_LEVEL;
+    let has = node.feature_level();
+    if cluster.timeout_ms.is_some() && has < required {
+        return Err(OperationError::FeatureLevel { required, has });
+    }
+    Ok(())
 }
 
 /// Deletes a service that has no instances, with its settings, overrides and outage.

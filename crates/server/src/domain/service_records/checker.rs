@@ -114,19 +114,35 @@ impl CheckerSpec {
     /// # Errors
     /// A field is unknown or invalid.
     pub fn parse(mut fields: Map<String, Value>) -> Result<Self, InvalidChecker> {
-        let kind = fields.get("type").and_then(Value::as_str).unwrap_or_default().to_uppercase();
-        let supported = match kind.as_str() {
-            "HTTP" => HTTP_FIELDS,
-            "MYSQL" => MYSQL_FIELDS,
-            "TCP" | "NONE" => &[],
-            _ => return Err(invalid("type", "must be TCP, HTTP, MYSQL or NONE")),
-        };
+        let supported = fields_of(&kind(&fields))?;
         // When the type is changed in Nacos's console, it still sends every field of the old type.
         for old in [HTTP_FIELDS, MYSQL_FIELDS] {
             if old != supported && old.iter().all(|name| fields.contains_key(*name)) {
                 fields.retain(|name, _| !old.contains(&name.as_str()));
             }
         }
+        Self::validate(fields)
+    }
+
+    /// Changes the fields in `patch`, where null restores the default. Another type discards the
+    /// fields of the current one, except for the timeout.
+    ///
+    /// # Errors
+    /// A field of the result is unknown or invalid.
+    pub(crate) fn patched(&self, patch: &Map<String, Value>) -> Result<Self, InvalidChecker> {
+        let mut fields = serde_json::json!(self).as_object().cloned().unwrap_or_default();
+        let has_type = patch.contains_key("type");
+        if has_type && kind(patch) != kind(&fields) {
+            fields.retain(|name, _| name == TIMEOUT_FIELD);
+        }
+        fields.extend(patch.clone());
+        fields.retain(|_, value| !value.is_null());
+        if has_type { Self::parse(fields) } else { Self::validate(fields) }
+    }
+
+    fn validate(mut fields: Map<String, Value>) -> Result<Self, InvalidChecker> {
+        let kind = kind(&fields);
+        let supported = fields_of(&kind)?;
         fields.retain(|name, value| name != "type" && !value.is_null() && *value != "");
         let supported = [supported, &[TIMEOUT_FIELD]].concat();
         for (name, value) in &fields {
@@ -145,6 +161,27 @@ impl CheckerSpec {
             checker: checker.map_err(|error| invalid("type", &error.to_string()))?,
             timeout_ms,
         })
+    }
+}
+
+fn kind(fields: &Map<String, Value>) -> String {
+    fields.get("type").and_then(Value::as_str).unwrap_or_default().to_uppercase()
+}
+
+/// Returns the fields that only this type of checker has.
+fn fields_of(kind: &str) -> Result<&'static [&'static str], InvalidChecker> {
+    match kind {
+        "HTTP" => Ok(HTTP_FIELDS),
+        "MYSQL" => Ok(MYSQL_FIELDS),
+        "TCP" | "NONE" => Ok(&[]),
+        _ => Err(invalid("type", "must be TCP, HTTP, MYSQL or NONE")),
+    }
+}
+
+/// Makes a patch replace the whole checker, by resetting the fields that it omits.
+pub fn reset_omitted_fields(patch: &mut Map<String, Value>) {
+    for name in [HTTP_FIELDS, MYSQL_FIELDS, &[TIMEOUT_FIELD]].concat() {
+        patch.entry(name).or_insert(Value::Null);
     }
 }
 

@@ -77,7 +77,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
     );
   }
   const mayWrite = service?.mayWrite === true;
-  // The Nacos routes no longer know a service that is listed only because it is down.
+  // A service that is listed only because it is down has no settings.
   const hasSettings = !isNotFound(settings.error);
   const tabs = [
     { id: "instances", label: t("instances"), count: service?.instances },

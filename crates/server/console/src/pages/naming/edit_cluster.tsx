@@ -34,6 +34,7 @@ const toCheckType = (value: string): CheckType => CHECK_TYPES.find((it) => it ==
 
 interface EditClusterProps {
   serviceKey: ServiceKey;
+  name: string;
   cluster: ClusterSettings;
   hasHealthCheck: boolean;
   onDone: () => void;
@@ -42,19 +43,20 @@ interface EditClusterProps {
 
 export function EditClusterDialog({
   serviceKey,
+  name,
   cluster,
   hasHealthCheck,
   onDone,
   onClose,
 }: EditClusterProps): JSX.Element {
-  const { clusterName: name, healthChecker: original } = cluster;
+  const original = cluster.healthChecker;
   const [type, setType] = useState(original.type);
   const [path, setPath] = useState(original.path ?? "");
   const [headers, setHeaders] = useState(original.headers ?? "");
   const [status, setStatus] = useState(String(original.expectedResponseCode ?? 200));
   const [timeoutMs, setTimeoutMs] = useState(String(original.timeoutMs ?? ""));
-  const [usesInstancePort, setUsesInstancePort] = useState(cluster.useInstancePortForCheck);
-  const [port, setPort] = useState(String(cluster.healthyCheckPort));
+  const [usesInstancePort, setUsesInstancePort] = useState(cluster.usesInstancePort);
+  const [port, setPort] = useState(String(cluster.checkPort));
   const [metadata, setMetadata] = useState(() => toRows(cluster.metadata));
 
   const isHttp = type === "HTTP";
@@ -71,16 +73,16 @@ export function EditClusterDialog({
   const isValid = isPortValid && isStatusValid && isTimeoutValid && areHeadersValid;
   const isDenied = needsAdmin && me.value?.permissions?.[serviceKey.namespace]?.isAdministered === false;
   const save = async () => {
-    await updateCluster(serviceKey, cluster, {
-      checker: {
+    await updateCluster(serviceKey, name, {
+      healthChecker: {
         ...(type !== original.type && { type }),
         ...(isHttp && path !== (original.path ?? "") && { path: path.trim() }),
         ...(areHeadersEdited && { headers }),
         ...(isHttp && Number(status) !== original.expectedResponseCode && { expectedResponseCode: Number(status) }),
         ...(isTimeoutEdited && { timeoutMs: timeoutMs === "" ? null : Number(timeoutMs) }),
       },
-      checkPort: hasPort && Number(port) !== cluster.healthyCheckPort ? Number(port) : undefined,
-      usesInstancePort: usesInstancePort === cluster.useInstancePortForCheck ? undefined : usesInstancePort,
+      checkPort: hasPort && Number(port) !== cluster.checkPort ? Number(port) : undefined,
+      usesInstancePort: usesInstancePort === cluster.usesInstancePort ? undefined : usesInstancePort,
       metadata: createPatch(cluster.metadata, fromRows(metadata)),
     });
     showToast(t("clusterSaved", { name }));

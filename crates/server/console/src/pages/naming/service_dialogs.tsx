@@ -43,13 +43,13 @@ function ThresholdField({ value, onInput }: { value: string; onInput: (value: st
 export function CreateServiceDialog({ namespace, onClose }: { namespace: string; onClose: () => void }): JSX.Element {
   const [name, setName] = useState("");
   const [group, setGroup] = useState(DEFAULT_GROUP);
-  const [ephemeral, setEphemeral] = useState(true);
-  const [threshold, setThreshold] = useState("0");
+  const [isEphemeral, setEphemeral] = useState(true);
+  const [threshold, setThreshold] = useState("-1");
   const [metadata, setMetadata] = useState<KeyValueRow[]>([]);
   const key = { namespace, group: group.trim(), name: name.trim() };
   const isNameInvalid = INVALID_NAME.test(key.name);
   const create = async () => {
-    const settings = { ephemeral, protectThreshold: Number(threshold), metadata: fromRows(metadata) };
+    const settings = { isEphemeral, protectThreshold: Number(threshold), metadata: fromRows(metadata) };
     await createService(key, settings).catch((error: unknown) => {
       throw error instanceof ApiError && error.code === SERVICE_EXISTS ? new Error(t("serviceExists", key)) : error;
     });
@@ -78,7 +78,7 @@ export function CreateServiceDialog({ namespace, onClose }: { namespace: string;
         <Field label={t("group")} value={group} onInput={setGroup} isRequired />
         <SelectField
           label={t("instanceType")}
-          value={ephemeral ? "ephemeral" : "persistent"}
+          value={isEphemeral ? "ephemeral" : "persistent"}
           values={["ephemeral", "persistent"]}
           named={(type) => t(type === "ephemeral" ? "ephemeral" : "persistent")}
           onChange={(type) => setEphemeral(type === "ephemeral")}

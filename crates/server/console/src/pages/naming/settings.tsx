@@ -21,9 +21,9 @@ interface SettingsProps {
   onChange: () => void;
 }
 
-function checkPort({ healthChecker, useInstancePortForCheck, healthyCheckPort }: ClusterSettings): string {
+function checkedPort({ healthChecker, usesInstancePort, checkPort }: ClusterSettings): string {
   if (healthChecker.type === "NONE") return "";
-  return useInstancePortForCheck ? t("instancePort") : String(healthyCheckPort);
+  return usesInstancePort ? t("instancePort") : String(checkPort);
 }
 
 function checkCondition({ healthChecker: { expectedResponseCode: status, timeoutMs } }: ClusterSettings): string {
@@ -32,35 +32,35 @@ function checkCondition({ healthChecker: { expectedResponseCode: status, timeout
 }
 
 export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsProps): JSX.Element {
-  const { protectThreshold, metadata, selector, ephemeral } = settings;
-  const [editing, setEditing] = useState<ClusterSettings | undefined>(undefined);
-  const clusters = Object.values(settings.clusterMap);
+  const { protectThreshold, metadata, selector, isEphemeral } = settings;
+  const [editing, setEditing] = useState<{ name: string; cluster: ClusterSettings } | undefined>(undefined);
+  const clusters = Object.entries(settings.clusters);
   const facts = [
     { label: t("protectionThreshold"), value: protectThreshold < 0 ? t("protectionOff") : protectThreshold },
     {
       label: t("metadata"),
       value: Object.keys(metadata).length > 0 ? <KeyValueTags entries={metadata} /> : t("notSet"),
     },
-    { label: t("serviceSelector"), value: selector.expression ?? t("notSet"), isCode: selector.type !== "none" },
+    { label: t("serviceSelector"), value: selector === "" ? t("notSet") : selector, isCode: selector !== "" },
   ];
-  const renderRow = (cluster: ClusterSettings) => {
-    const { clusterName, healthChecker } = cluster;
-    const edit = writeAction({ label: t("edit"), onSelect: () => setEditing(cluster) });
+  const renderRow = ([name, cluster]: [string, ClusterSettings]) => {
+    const { healthChecker } = cluster;
+    const edit = writeAction({ label: t("edit"), onSelect: () => setEditing({ name, cluster }) });
     return (
-      <tr key={clusterName}>
-        <td class="mono">{clusterName}</td>
+      <tr key={name}>
+        <td class="mono">{name}</td>
         <td data-label={t("healthCheck")}>
-          {ephemeral ? t("checkByClient") : t(`checkType_${healthChecker.type}`)}{" "}
-          {!ephemeral && <span class="mono">{healthChecker.path}</span>}
-          {!ephemeral && healthChecker.type !== "NONE" && <small class="cell-note">{checkCondition(cluster)}</small>}
+          {isEphemeral ? t("checkByClient") : t(`checkType_${healthChecker.type}`)}{" "}
+          {!isEphemeral && <span class="mono">{healthChecker.path}</span>}
+          {!isEphemeral && healthChecker.type !== "NONE" && <small class="cell-note">{checkCondition(cluster)}</small>}
         </td>
-        {!ephemeral && <td data-label={t("checkPort")}>{checkPort(cluster)}</td>}
+        {!isEphemeral && <td data-label={t("checkPort")}>{checkedPort(cluster)}</td>}
         <td class="grow">
           <KeyValueTags entries={cluster.metadata} />
         </td>
         {mayWrite && (
           <td class="actions">
-            <RowActions name={clusterName} actions={[edit]} />
+            <RowActions name={name} actions={[edit]} />
           </td>
         )}
       </tr>
@@ -71,7 +71,7 @@ export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsP
       <Card title={t("service")}>
         <Facts facts={facts} />
       </Card>
-      <Card title={t("serviceClusters")} description={ephemeral && t("healthCheckEphemeral")} isFlush>
+      <Card title={t("serviceClusters")} description={isEphemeral && t("healthCheckEphemeral")} isFlush>
         {clusters.length === 0 ? (
           <EmptyState text={t("noClusters")} />
         ) : (
@@ -80,7 +80,7 @@ export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsP
               <tr>
                 <th>{t("instanceCluster")}</th>
                 <th>{t("healthCheck")}</th>
-                {!ephemeral && <th>{t("checkPort")}</th>}
+                {!isEphemeral && <th>{t("checkPort")}</th>}
                 <th>{t("metadata")}</th>
                 {mayWrite && <th>{t("actions")}</th>}
               </tr>
@@ -92,8 +92,9 @@ export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsP
       {editing && (
         <EditClusterDialog
           serviceKey={serviceKey}
-          cluster={editing}
-          hasHealthCheck={!ephemeral}
+          name={editing.name}
+          cluster={editing.cluster}
+          hasHealthCheck={!isEphemeral}
           onDone={onChange}
           onClose={() => setEditing(undefined)}
         />

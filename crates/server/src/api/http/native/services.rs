@@ -124,7 +124,10 @@ pub(super) fn authorized_service(
     Ok(caller.authorize(key)?)
 }
 
-async fn not_found(request: &NativeRequest, key: &Allowed<Read, ServiceKey>) -> EarlyResponse {
+pub(super) async fn not_found(
+    request: &NativeRequest,
+    key: &Allowed<Read, ServiceKey>,
+) -> EarlyResponse {
     let namespace = key.namespace();
     let group = key.group();
     let name = key.name();
@@ -393,6 +396,7 @@ pub(crate) mod docs {
             "updateInstances",
             "Override the weight, enabled flag or metadata of several instances atomically",
         )
+        .details("Omitted fields stay unchanged. An override that leaves an instance enabled and as it registered is deleted.")
         .param(Param::default_namespace())
         .body::<InstancesForm>()
         .response(200, "The instances were updated")

@@ -54,8 +54,9 @@ const NAMESPACE_NAMES: [&str; 4] = ["namespace", "customNamespaceId", "namespace
 const GROUP_NAMES: [&str; 2] = ["group", "groupName"];
 
 /// JSON fields whose values are not recorded. Instance metadata can hold credentials: Spring Boot Admin reads
-/// `user.password` from it.
-const SECRET_FIELDS: [&str; 4] = ["metadata", "username", "password", "accessToken"];
+/// `user.password` from it. So can a health checker.
+const SECRET_FIELDS: [&str; 5] =
+    ["metadata", "healthChecker", "username", "password", "accessToken"];
 /// Maximum number of fields that are taken from a JSON document.
 const MAX_FIELDS: usize = 64;
 /// Length of a list of configs beyond which further ones are only counted.

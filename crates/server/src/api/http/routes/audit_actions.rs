@@ -35,6 +35,7 @@ const NATIVE: &[(&str, &str, NamedAction)] = &[
     ("POST", "rollouts/{id}/resume", ("rollout resume", Rollout)),
     ("POST", "rollouts/{id}/revert", ("rollout revert", Rollout)),
     ("POST", "services/instances", ("instance update", Service)),
+    ("POST", "services/settings", ("service update", Service)),
     ("PUT", "webhooks/{name}", ("webhook set", Webhook)),
     ("DELETE", "webhooks/{name}", ("webhook delete", Webhook)),
     ("POST", "webhooks/{name}/resume", ("webhook resume", Webhook)),

@@ -23,7 +23,7 @@ use crate::api::http::native::pipeline::options::{
     Auditing, BodyMode, ErrorFormat, RevisionHeader, RouteAvailability, RouteOptions,
 };
 use crate::api::http::native::pipeline::{NativeHandler, NativeRoute};
-use crate::api::http::native::{openapi, policy, rollouts, services};
+use crate::api::http::native::{openapi, policy, rollouts, service_settings, services};
 use crate::auth::{Action, Area, RequiredAccess};
 
 /// Names a row's handler and options. The function with the handler's name in the `docs` module
@@ -125,7 +125,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/services/callers" Native call!(usage::callers_of, QUERY), READ;
     GET Root "/quorate/v1/services/events" Native call!(services::events, QUERY), READ;
     GET Root "/quorate/v1/services/instances" Native call!(services::instances, QUERY), READ;
-    POST Root "/quorate/v1/services/instances" Native call!(services::update_instances, INSTANCE_UPDATE), WRITE;
+    POST Root "/quorate/v1/services/instances" Native call!(services::update_instances, SERVICE_UPDATE), WRITE;
+    GET Root "/quorate/v1/services/settings" Native call!(service_settings::show, QUERY), READ;
+    POST Root "/quorate/v1/services/settings" Native call!(service_settings::update, SERVICE_UPDATE), WRITE;
     GET Root "/quorate/v1/services/subscribers" Native call!(services::subscribers, QUERY), READ;
     GET Root "/quorate/v1/session" Native call!(session::show, SESSION), PUBLIC;
     POST Root "/quorate/v1/session" Native call!(session::log_in, PASSWORD_LOGIN), PUBLIC;
@@ -192,8 +194,8 @@ const STREAM: RouteOptions = RouteOptions { body: BodyMode::Ignored, ..COMMAND }
 const BARE_READ: RouteOptions =
     RouteOptions { body: BodyMode::Ignored, revision: RevisionHeader::Omitted, ..COMMAND };
 
-/// An operator's update of instances, which the config history does not cover.
-const INSTANCE_UPDATE: RouteOptions =
+/// An operator's update of a service or its instances, which the config history does not cover.
+const SERVICE_UPDATE: RouteOptions =
     RouteOptions { audits_body: true, auditing: Auditing::Always, ..SYNCED_COMMAND };
 
 /// An atomic change or a rollback.

@@ -100,7 +100,8 @@ async fn list(ctx: &CommandContext, args: ServiceListArgs) -> Result<String> {
 }
 
 async fn create(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
-    let form = name.v3_query("serviceName");
+    // Nacos's default threshold of 0 would turn protection on.
+    let form = format!("{}&protectThreshold=-1", name.v3_query("serviceName"));
     let result: Value = parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
     seen_namespaces::note(&name.namespace);
     Ok(ctx.format_result(&result, format!("created service {name}\n")))

@@ -22,7 +22,7 @@ use crate::domain::operation::paging::Page;
 use crate::domain::operation::peer_query::NodeScope;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::service_records::checker::CheckerSpec;
-use crate::domain::service_records::{Checker, Cluster, Selector, ServiceSettings};
+use crate::domain::service_records::{Cluster, Selector, ServiceSettings};
 
 pub(super) async fn create(request: &NamingRequest) -> Result<Response, ApiError> {
     let (key, settings) = {
@@ -146,10 +146,7 @@ pub(super) async fn set_cluster(request: &NamingRequest) -> Result<Response, Api
             is_strict: true,
             metadata: parameters.metadata()?,
         };
-        if cluster.check_port == 0
-            && !cluster.uses_instance_port
-            && cluster.checker != Checker::None
-        {
+        if cluster.lacks_check_port() {
             let text = "checkPort cannot be 0 unless useInstancePort4Check is true";
             return Err(ApiError::invalid(text.to_owned()));
         }

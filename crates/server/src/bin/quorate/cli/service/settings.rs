@@ -1,16 +1,16 @@
-//! `quorate service update`. Nacos's routes reset every setting that a request omits, so the command
-//! sends the current values with the changed ones.
+//! `quorate service update`: changes single settings of a service.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{ArgGroup, Args};
-use quorate::codec::form::encoded;
+use quorate::domain::service_records::checker::reset_omitted_fields;
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde::Deserialize;
-use serde_json::Value;
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value, json};
 
-use super::NACOS_SERVICE;
+use super::{NACOS_SERVICE, PATH};
 use crate::cli::applications::clients::service_not_found;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
@@ -24,10 +24,11 @@ pub(crate) struct ServiceUpdateFlags {
     #[arg(long, alias = "protection-threshold", value_name = "FRACTION", group = "change")]
     #[arg(allow_negative_numbers = true, value_parser = parse_threshold)]
     protect_threshold: Option<f32>,
-    /// Health checker of persistent instances, such as '{"type":"HTTP","path":"/health","timeoutMs":2000}'
+    /// Health checker of persistent instances, such as '{"type":"HTTP","path":"/health","timeoutMs":2000}'.
+    /// Without a type, only the given fields change
     #[arg(long, alias = "health-check", value_name = "JSON", group = "change")]
     health_checker: Option<String>,
-    /// Cluster whose health checker to replace [default: DEFAULT]
+    /// Cluster whose health checker to set [default: DEFAULT]
     #[arg(long, value_name = "NAME", requires = "health_checker")]
     cluster: Option<String>,
 }
@@ -41,17 +42,7 @@ fn parse_threshold(text: &str) -> Result<f32, &'static str> {
 #[serde(rename_all = "camelCase")]
 struct CurrentService {
     ephemeral: bool,
-    metadata: Value,
-    selector: Value,
-    cluster_map: BTreeMap<String, CurrentCluster>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct CurrentCluster {
-    healthy_check_port: u16,
-    use_instance_port_for_check: bool,
-    metadata: Value,
+    cluster_map: BTreeMap<String, IgnoredAny>,
 }
 
 pub(super) async fn update(
@@ -66,35 +57,28 @@ pub(super) async fn update(
         bail!(service_not_found(ctx, name).await);
     }
     let current = parse_response::<DataEnvelope<CurrentService>>(&response)?.data;
-    let mut result = Value::Null;
-    // The checker goes first, so that an invalid one leaves everything unchanged.
+    let mut cluster = None;
     if let Some(checker) = &flags.health_checker {
         ensure!(
             !current.ephemeral,
             "service {name} is ephemeral: only persistent instances are checked"
         );
         let cluster_name = flags.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER);
-        let cluster = current.cluster_map.get(cluster_name).with_context(|| {
-            format!("service {name} has no instance in cluster {cluster_name:?}: register one, or pass --cluster")
-        })?;
-        let form = format!(
-            "{key}&clusterName={}&checkPort={}&useInstancePort4Check={}&metadata={}&healthChecker={}",
-            encoded(cluster_name),
-            cluster.healthy_check_port,
-            cluster.use_instance_port_for_check,
-            encoded(&cluster.metadata.to_string()),
-            encoded(checker)
+        ensure!(
+            current.cluster_map.contains_key(cluster_name),
+            "service {name} has no instance in cluster {cluster_name:?}: register one, or pass --cluster"
         );
-        result =
-            parse_response(&ctx.server.put_form(&format!("{NACOS_SERVICE}/cluster"), form).await?)?;
+        let mut fields: Map<String, Value> = serde_json::from_str(checker)
+            .context("invalid --health-checker: expected a JSON object")?;
+        if fields.contains_key("type") {
+            reset_omitted_fields(&mut fields);
+        }
+        cluster = Some(json!({"name": cluster_name, "healthChecker": fields}));
     }
-    if let Some(threshold) = flags.protect_threshold {
-        let form = format!(
-            "{key}&protectThreshold={threshold}&metadata={}&selector={}",
-            encoded(&current.metadata.to_string()),
-            encoded(&current.selector.to_string())
-        );
-        result = parse_response(&ctx.server.put_form(NACOS_SERVICE, form).await?)?;
-    }
+    let request = json!({"namespace": name.namespace, "group": name.group, "service": name.name,
+        "protectThreshold": flags.protect_threshold, "cluster": cluster});
+    let _: IgnoredAny = ctx.server.post_json(&format!("{PATH}/settings"), &request).await?;
+    // The released output of `--json` is Nacos's envelope, like that of `service create`.
+    let result = json!({"code": 0, "message": "success", "data": "ok"});
     Ok(ctx.format_result(&result, format!("updated service {name}\n")))
 }

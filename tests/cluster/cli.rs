@@ -13,6 +13,7 @@ mod migrate_rejected;
 mod migrate_sync;
 mod nacos_variables;
 mod query_failures;
+pub(crate) mod quoting;
 mod secret_files;
 mod sql_import;
 mod usage_errors;

@@ -14,6 +14,7 @@
 //! - [`capacity`]: the rule by which namespaces share a bounded resource.
 //! - [`eviction`]: the order in which namespaces lose old records.
 //! - [`encryption`]: the interface to encryption at rest.
+//! - [`shell`]: quoting for the commands that messages suggest.
 //! - [`file_io`], [`failpoint`]: file I/O helpers and test failpoints.
 
 pub mod capacity;
@@ -31,6 +32,7 @@ pub mod model;
 pub mod naming;
 mod proposal;
 mod proto;
+pub mod shell;
 pub mod store;
 pub mod subscribe;
 pub mod time;

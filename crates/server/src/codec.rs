@@ -33,8 +33,9 @@ pub(crate) mod lenient_json;
 pub(crate) mod line_column;
 pub mod name_filter;
 pub mod properties;
-pub mod shell;
 pub mod sql;
 pub mod text_encoding;
 pub mod time;
 pub(crate) mod yaml_cost;
+
+pub use quorate_core::shell;

@@ -13,6 +13,7 @@ use quorate_core::encryption::{KeyFingerprint, KeyProvider};
 use quorate_core::failpoint;
 use quorate_core::file_io::slow_delete::discard;
 use quorate_core::model::kv::OPERATIONS_LEVEL;
+use quorate_core::shell;
 use quorate_core::store::snapshot;
 use tokio::time::Instant;
 
@@ -336,6 +337,9 @@ fn alarm(report: &KeyReport, has_state: bool) -> Option<Alarm> {
     Some(Alarm::new(
         "this node encrypts its log, but the cluster has no active encryption key, so snapshots \
          and backups are not encrypted",
-        format!("give every member the key file, then run `quorate encryption rotate {}`", key.id),
+        format!(
+            "give every member the key file, then run `quorate encryption rotate {}`",
+            shell::quote(&key.id.to_string())
+        ),
     ))
 }

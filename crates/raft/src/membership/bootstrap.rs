@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::errors::{InitializeError, RaftError};
+use quorate_core::shell;
 
 use super::handshake::Handshaker;
 use super::handshake::state::LocalNode;
@@ -287,7 +288,7 @@ fn existing_cluster(replies: &[PeerReply]) -> Option<BootstrapStep> {
 impl LocalNode {
     /// Returns an alarm if `step` means that this node can neither bootstrap nor join a cluster.
     fn blocking_alarm(&self, step: &BootstrapStep) -> Option<Alarm> {
-        let add = format!("quorate cluster add {}", self.member.peer);
+        let add = format!("quorate cluster add {}", shell::quote(&self.member.peer));
         let (condition, remedy) = match step {
             BootstrapStep::PeersUnreachable(peers) => (
                 format!(

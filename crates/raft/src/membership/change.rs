@@ -12,6 +12,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 use quorate_core::command::Command;
+use quorate_core::shell;
 use quorate_core::store::State;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -175,7 +176,7 @@ impl MembershipChanger {
                  --join-only",
                 format_config_count(reply.configs),
                 self.replica.store.with_state(|state| state.config_count()),
-                self.local.member.peer
+                shell::quote(&self.local.member.peer)
             ));
         }
         let active_key = self.replica.store.with_state(State::active_key);

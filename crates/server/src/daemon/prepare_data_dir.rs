@@ -12,6 +12,7 @@ use rustix::fs::{Access, access};
 
 use crate::auth::OPERATOR_KEY;
 use crate::auth::credentials::tokens::random_string;
+use crate::codec::shell;
 use crate::settings::Settings;
 
 /// The entries of the data directory that must be writable. Others are ignored, such as the
@@ -54,7 +55,7 @@ fn check(data_dir: &Path) -> Result<(), DataDirError> {
     // Show an absolute path in errors, because the operator may not know this process's working
     // directory.
     let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
-    let shown = data_dir.display();
+    let shown = shell::quote(&data_dir.to_string_lossy());
     let uid = rustix::process::geteuid().as_raw();
     if let Err(error) = fs::create_dir_all(&data_dir) {
         let parent = data_dir.ancestors().skip(1).find(|parent| parent.exists());

@@ -30,6 +30,7 @@ use crate::api::{dns, grpc, http};
 use crate::audit::{AuditEvent, AuditLog};
 use crate::auth;
 use crate::auth::credentials::tokens::random_string;
+use crate::codec::shell;
 use crate::codec::text_encoding::log_stray_whitespace;
 use crate::domain::clients::usage::maintenance::UsageFile;
 use crate::domain::cluster::backup;
@@ -252,11 +253,12 @@ fn command(http: &str) -> String {
     let name = std::env::args_os().next().unwrap_or_default();
     let is_path = name.to_string_lossy().contains('/');
     let program = std::env::current_exe().ok().filter(|_| is_path);
-    let program = program.map_or("quorate".to_owned(), |path| path.display().to_string());
+    let program =
+        program.map_or("quorate".to_owned(), |path| shell::quote(&path.to_string_lossy()));
     if http == "127.0.0.1:8848" {
         format!("{program} cluster")
     } else {
-        format!("{program} cluster --server http://{http}")
+        format!("{program} cluster --server {}", shell::quote(&format!("http://{http}")))
     }
 }
 

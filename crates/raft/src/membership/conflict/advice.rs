@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use quorate_core::shell;
+
 use crate::integrity::advice::RECOVERY_ADVICE;
 use crate::membership::handshake_results::PeerInfo;
 use crate::node::alarms::{Alarm, join_names};
@@ -43,9 +45,9 @@ pub(super) fn conflict_alarm(
 ) -> Option<Alarm> {
     let ConflictingPeer { address: best, info: other } =
         others.iter().max_by_key(|it| rank(&it.info))?;
-    let join = command(&format!("join {best} --discard-data"));
+    let join = command(&format!("join {} --discard-data", shell::quote(best)));
     let keep = command("keep");
-    let invite = format!("quorate cluster join {my_address} --discard-data");
+    let invite = format!("quorate cluster join {} --discard-data", shell::quote(my_address));
     let is_preferred = rank(local) > rank(other);
     // A member of a larger cluster may be its survivor, which no node can join without a quorum.
     let may_be_survivor = other.members > 1 && other.configs > local.configs;

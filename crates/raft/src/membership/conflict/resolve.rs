@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use quorate_core::shell;
 use tokio_util::sync::CancellationToken;
 
 use super::advice::format_config_count;
@@ -83,7 +84,7 @@ impl ConflictResolver {
         Ok(format!(
             "this node keeps its data and serves clients; to add the other nodes, run `quorate \
              cluster join {} --discard-data` on each of them",
-            self.local.member.peer
+            shell::quote(&self.local.member.peer)
         ))
     }
 
@@ -195,7 +196,7 @@ impl ConflictResolver {
                 "this node is still in a cluster with {}: remove it from that cluster first \
                  (`quorate cluster remove {}`)",
                 join_names(&reachable),
-                self.local.member.peer
+                shell::quote(&self.local.member.peer)
             ));
         }
         if !discard_data {

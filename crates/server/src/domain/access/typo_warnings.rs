@@ -11,6 +11,7 @@ use quorate_raft::node::Node;
 use super::name_rules::ADMIN_ROLE;
 use crate::auth::records::{self, Permission, Role, User, role_key, user_key};
 use crate::auth::{ANONYMOUS_ROLE, DNS_ROLE};
+use crate::codec::shell;
 
 /// Warns if a role that was bound to a user or a role mapping has no permissions.
 pub(crate) fn for_bound_role(node: &Node, role: &str) -> Option<String> {
@@ -18,8 +19,9 @@ pub(crate) fn for_bound_role(node: &Node, role: &str) -> Option<String> {
     permissions(&state, role).is_empty().then(|| {
         role_case_warning(&state, role).unwrap_or_else(|| {
             format!(
-                "role {role} has no permissions; add one with `quorate role grant {role} \
-                 RESOURCE ACTIONS`"
+                "role {role} has no permissions; add one with `quorate role grant {} \
+                 RESOURCE ACTIONS`",
+                shell::quote(role)
             )
         })
     })

@@ -6,6 +6,8 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 use serde::{Deserialize, Serialize};
 
+use crate::codec::shell;
+
 /// The reason that an operation leaves an item out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -73,7 +75,8 @@ impl Omission {
     pub fn namespace(id: &str) -> Self {
         let message = format!(
             "namespace {id} was deleted or never created, so it is not in the namespace list; run \
-             `quorate namespace create {id}`"
+             `quorate namespace create {}`",
+            shell::quote(id)
         );
         Self { message, ..Self::new(OmissionReason::Namespace, [id, "", ""], "") }
     }

@@ -28,6 +28,7 @@ use super::webhook_api::DeliveryCause;
 use super::{Integrations, endpoint};
 use crate::auth::credentials::tokens::random_id;
 use crate::codec::date::iso8601;
+use crate::codec::shell;
 use crate::domain::events::event::FeedEvent;
 use crate::domain::events::filter::FeedFilter;
 use crate::domain::events::reader::{FeedReader, FeedStep};
@@ -353,8 +354,10 @@ impl DeliveryWorker<'_> {
             DeliveryRecovery::Disable => {
                 tracing::warn!(target: LOG_TARGET, webhook, event, %error, "webhook disabled");
                 if !hook.record.format.is_standard() {
-                    message =
-                        format!("{error}; after fixing it, run `quorate webhook resume {webhook}`");
+                    message = format!(
+                        "{error}; after fixing it, run `quorate webhook resume {}`",
+                        shell::quote(webhook)
+                    );
                 }
                 self.is_disabled = true;
                 Duration::ZERO

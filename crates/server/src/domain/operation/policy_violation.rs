@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_core::key::GroupKey;
 
 use crate::codec::date::iso8601;
+use crate::codec::shell;
 
 /// The reason a namespace's policy blocks a change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,8 +60,9 @@ pub enum PolicyViolation {
     #[error(
         "this change to the policy of namespace {namespace:?} would end a freeze that lasts until \
          {}; keep the freeze and the rules that it covers in policy.json, or end it first with \
-         `quorate namespace unfreeze {namespace}`",
-        iso8601(*until_ms)
+         `quorate namespace unfreeze {}`",
+        iso8601(*until_ms),
+        shell::quote(namespace)
     )]
     EndsFreeze { namespace: String, until_ms: u64 },
 }

@@ -13,6 +13,7 @@ import { Card, Page } from "../../components/page.tsx";
 import { WriteButton } from "../../components/write_controls.tsx";
 import { formatSize, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
+import { shellQuote } from "../../shell_quote.ts";
 import { saveFile } from "../config/links.ts";
 import { ScheduledBackups } from "./scheduled_backups.tsx";
 
@@ -98,11 +99,11 @@ export function BackupPage(): JSX.Element {
         <Alert tone="neutral">{t("backupUnencrypted")}</Alert>
       </Card>
       <Card title={t("backupRestore")}>
-        <Snippet label={t("backupVerifyStep")} text={`quorate check ${name}`} />
+        <Snippet label={t("backupVerifyStep")} text={`quorate check ${shellQuote(name)}`} />
         <p>{t("backupRestoreStep")}</p>
         <Snippet
           label={t("backupRestoreCommand")}
-          text={`quorate backup restore ${name} --data-dir /var/lib/quorate`}
+          text={`quorate backup restore ${shellQuote(name)} --data-dir /var/lib/quorate`}
         />
       </Card>
     </Page>

@@ -12,6 +12,7 @@ import { t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { href, namespace, PUBLIC } from "../../router.ts";
 import { stage } from "../../session.ts";
+import { shellQuote } from "../../shell_quote.ts";
 
 interface Example {
   name: string;
@@ -24,7 +25,7 @@ function examples(members: string[]): Example[] {
   const { hostname, port, protocol, origin } = location;
   // A single node is known to be reachable at the browser's address, also behind a published container port.
   const address = members.length > 1 ? members.join(",") : `${hostname}:${port || (protocol === "https:" ? 443 : 80)}`;
-  // The ID comes from the URL, and the examples are pasted into a shell.
+  // The ID comes from the URL, and the examples are pasted into source files.
   const ns = /^[\w-]+$/.test(namespace.value) ? namespace.value : PUBLIC;
   const hasLogin = stage.value !== "open";
   return [
@@ -60,12 +61,12 @@ function examples(members: string[]): Example[] {
       name: "curl",
       file: "Shell",
       lines: [
-        hasLogin && `token=$(curl -sS '${origin}${apiLink("/v3/auth/user/login")}' \\`,
+        hasLogin && `token=$(curl -sS ${shellQuote(origin + apiLink("/v3/auth/user/login"))} \\`,
         hasLogin && "  --data-urlencode 'username=USERNAME' --data-urlencode 'password=PASSWORD' |",
         hasLogin && String.raw`  sed -E 's/.*"accessToken":"([^"]*)".*/\1/')`,
-        `curl -sS '${origin}${apiLink("/v3/console/cs/config")}' \\`,
+        `curl -sS ${shellQuote(origin + apiLink("/v3/console/cs/config"))} \\`,
         hasLogin && '  -H "Authorization: Bearer $token" \\',
-        `  -d 'namespaceId=${ns}&groupName=DEFAULT_GROUP&dataId=app.yaml&type=yaml' \\`,
+        `  -d ${shellQuote(`namespaceId=${ns}&groupName=DEFAULT_GROUP&dataId=app.yaml&type=yaml`)} \\`,
         "  --data-urlencode 'content=greeting: hello'",
       ],
     },

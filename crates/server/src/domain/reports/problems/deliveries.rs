@@ -4,6 +4,7 @@
 use quorate_raft::node::Node;
 
 use super::report::{Problem, ProblemSeverity, ProblemSubject};
+use crate::codec::shell;
 use crate::domain::cluster::backup::status::BackupStatus;
 use crate::domain::integrations::webhook_api::{WebhookState, WebhookSummary};
 
@@ -26,15 +27,16 @@ pub(super) fn failed_backup(node: &Node) -> Option<Problem> {
 
 pub(super) fn failed_webhook(webhook: WebhookSummary) -> Option<Problem> {
     let name = webhook.name;
+    let word = shell::quote(&name);
     let (state, next_step) = match webhook.state {
         // The alarm about an unfinished restore covers suspended webhooks.
         WebhookState::Active | WebhookState::Suspended => return None,
         WebhookState::Failing => (
             "failing",
-            format!("Repair the receiver, or skip the event with `quorate webhook skip {name}`."),
+            format!("Repair the receiver, or skip the event with `quorate webhook skip {word}`."),
         ),
         WebhookState::Disabled => {
-            ("disabled", format!("Repair the receiver, then run `quorate webhook resume {name}`."))
+            ("disabled", format!("Repair the receiver, then run `quorate webhook resume {word}`."))
         }
     };
     Some(Problem {

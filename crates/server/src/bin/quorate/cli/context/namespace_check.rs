@@ -50,7 +50,7 @@ pub(in crate::cli) async fn warn(ctx: &CommandContext) {
             else {
                 continue;
             };
-            let create = format!(", or run `quorate namespace create {id}`");
+            let create = format!(", or run `quorate namespace create {}`", shell::quote(&id));
             ("has not been created or is not visible to you", create)
         } else {
             ("is not a valid namespace ID", String::new())

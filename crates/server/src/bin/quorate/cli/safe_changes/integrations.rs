@@ -162,9 +162,10 @@ async fn save_with_endpoint(
         ctx.server.get_json(ENDPOINTS).await?;
     if let Some(existing) = endpoints.iter().find(|it| it.name == name) {
         bail!(
-            "endpoint {name} already exists: pass `--endpoint {name}` instead of --url. To change \
-             its URL, run `quorate endpoint set {name} URL --namespaces {}`",
-            shell::quote(&existing.namespaces)
+            "endpoint {name} already exists: pass `--endpoint {word}` instead of --url. To change \
+             its URL, run `quorate endpoint set {word} URL --namespaces {}`",
+            shell::quote(&existing.namespaces),
+            word = shell::quote(&existing.name)
         );
     }
     let namespaces = webhook.namespace.clone().unwrap_or_else(|| "*".to_owned());

@@ -8,6 +8,7 @@ use quorate::api::native_types::restore::{
     RestorePlanReport, RestorePlanRequest, RestoreRow, UnknownRow,
 };
 use quorate::codec::date::iso8601;
+use quorate::codec::shell;
 use quorate::domain::config::masking::NamespaceSecrets;
 use quorate::domain::config::omissions::{Omission, mark_withdrawn};
 use quorate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
@@ -109,7 +110,8 @@ pub(super) async fn plan(
 fn offer_whole_backup(name: &str) {
     print_error(&format!(
         "the history does not reach back to the target. To restore the configurations as they are in \
-         the earlier backup, omit --to and pass --from {name}"
+         the earlier backup, omit --to and pass {}",
+        shell::option("--from", name)
     ));
 }
 
@@ -130,9 +132,10 @@ async fn plan_after_file(
 ) -> Result<LoadedPlan> {
     let advice = format!(
         "the last write in {name} is from {}, so it may lack changes made before the target. Use a \
-         later backup, or omit --to and pass --from {name} to restore the configurations as they are \
+         later backup, or omit --to and pass {} to restore the configurations as they are \
          in this one",
         iso8601(backup.state.header().time.0),
+        shell::option("--from", &backup.name),
         name = backup.name
     );
     if !backup.is_own {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
+use quorate::codec::shell;
 use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
 use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
@@ -256,7 +257,10 @@ impl ConfigUpload {
         match self.mode {
             ApplyMode::Apply { .. } if metadata.is_dir() => folder.read(),
             ApplyMode::Apply { .. } if has_extension(path, "zip") => {
-                bail!("cannot apply a ZIP archive; run `quorate config import {label}`")
+                bail!(
+                    "cannot apply a ZIP archive; run `quorate config import {}`",
+                    shell::quote(&path.to_string_lossy())
+                )
             }
             ApplyMode::Apply { .. } => folder.read_file(),
             ApplyMode::Import { format, .. } if metadata.is_dir() => {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
+use quorate::codec::shell;
 use quorate_core::content::MAX_CONTENT_UNITS;
 
 use super::file_names::{is_git_file, is_hidden, is_project_file};
@@ -242,7 +243,8 @@ impl Folder<'_> {
             }
             Some(top) if !listing.is_flat() && self.namespace != Some(top.as_str()) => bail!(
                 "{top}/ is either a namespace or a directory of GROUP/DATA-ID files: pass \
-                 --namespace {top}, or compress only the contents of the directory"
+                 {}, or compress only the contents of the directory",
+                shell::option("--namespace", &top)
             ),
             Some(_) | None => self.read_listing(&listing, UnmanagedConfigs::default()),
         }

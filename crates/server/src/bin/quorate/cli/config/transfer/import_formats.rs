@@ -14,6 +14,7 @@ use encoding_rs::{Encoding, UTF_8};
 use quorate::api::params::is_longer;
 use quorate::codec::archive;
 use quorate::codec::json_export::{self, ExportSource, JsonEntry, JsonExportError};
+use quorate::codec::shell;
 use quorate::codec::{base64, properties};
 
 use super::directory::Folder;
@@ -124,8 +125,8 @@ impl ExportFile<'_> {
     }
 
     fn publish_hint(&self) -> String {
-        let name = self.file_name();
-        let path = self.path.display();
+        let name = shell::quote(&self.file_name());
+        let path = shell::quote(&self.path.to_string_lossy());
         if has_extension(self.path, "sql") {
             return format!(
                 "For a Nacos database dump, run `quorate migrate copy --tables {path}`"

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, bail};
 use quorate::codec::date::iso8601;
 use quorate::codec::hex_and_address::hex;
+use quorate::codec::shell;
 use quorate::daemon::prepare_data_dir::permissions;
 use quorate::domain::access::mode::rotation_for_restore;
 use quorate_core::encryption::Keys;
@@ -42,7 +43,7 @@ pub(in crate::cli) async fn restore(
             bail!(
                 "cannot restore {name}: {error}. Its data may be newer than the backup: check with \
                  `quorate cluster recover --dry-run --data-dir {}`",
-                data_dir.display()
+                shell::quote(&data_dir.to_string_lossy())
             )
         }
         restored => restored.with_context(|| format!("cannot restore {name}"))?,
@@ -138,8 +139,9 @@ impl BackupOutput {
             [restored.node_id, restored.cluster_id].map(|id| format!("{id:016x}"));
         let text = format!(
             "{directory} is node {node} of the new cluster {cluster}, which starts at revision {start}\n\
-             Start it with `quorate serve --data-dir {directory}`. Empty nodes that list it in \
-             --peers then join it.\n"
+             Start it with `quorate serve --data-dir {}`. Empty nodes that list it in \
+             --peers then join it.\n",
+            shell::quote(&dir.to_string_lossy())
         );
         let items = checklist(restored, origin);
         let lines: String = items.iter().flat_map(|it| ["- ", &it.message, "\n"]).collect();

@@ -1,6 +1,7 @@
 //! Quoting for the commands that messages suggest.
 
 /// Quotes a word for a POSIX shell if necessary.
+#[must_use]
 pub fn quote(word: &str) -> String {
     if !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "-_.@/:,".contains(it)) {
         return word.to_owned();
@@ -9,6 +10,7 @@ pub fn quote(word: &str) -> String {
 }
 
 /// Formats a flag with its value. A value that starts with `-` is attached, so that it is no flag.
+#[must_use]
 pub fn option(flag: &str, value: &str) -> String {
     let separator = if value.starts_with('-') { '=' } else { ' ' };
     format!("{flag}{separator}{}", quote(value))

@@ -1,0 +1,5 @@
+// Quoting for the commands that the console suggests.
+
+/** Quotes a word for a POSIX shell if necessary. */
+export const shellQuote = (word: string): string =>
+  /^[\w.@/:,-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`;

@@ -20,5 +20,6 @@ mod restore_revision;
 mod s3_backup;
 mod s3_options;
 pub(crate) mod scheduled_backup;
+mod short_log;
 mod stopped_node;
 mod unreadable;

@@ -139,6 +139,8 @@ async fn torn_last_record_is_truncated() {
     let (path, mut bytes, at) = find_in_log(&cluster.nodes()[0].data_dir(), 19);
     bytes[at + 40..].fill(0);
     fs::write(&path, bytes).unwrap();
+    // Such a write is never applied, so the store must not have it.
+    fs::remove_dir_all(cluster.nodes()[0].data_dir().join("sled")).unwrap();
     assert_restarts_with(&mut cluster, &configs[..19]).await;
     assert_eq!(cluster.client(0).read(&configs[19].0).await, None);
     // The truncation persists across another restart.

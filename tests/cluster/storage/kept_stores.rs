@@ -61,6 +61,9 @@ async fn only_copy_of_write_is_kept_until_operator_removes_it() {
     let data = cluster.nodes()[0].data_dir();
     let kept = data.join("sled/store.bad.1");
     shorten_log(&data);
+    // A readable store would stop the start.
+    let rows = fs::read(data.join("sled/store/rows.00000000")).unwrap();
+    fs::write(data.join("sled/store/rows.00000000"), vec![0; rows.len()]).unwrap();
     cluster.start_all();
     cluster.wait_ready().await;
     wait_for_alarm(cluster.client(0), "store.bad.1 takes up disk space, but it may have").await;
@@ -76,6 +79,7 @@ async fn only_copy_of_write_is_kept_until_operator_removes_it() {
     let sled = reader.nodes()[0].data_dir().join("sled");
     fs::create_dir_all(&sled).unwrap();
     copy_dir(&kept, &sled.join("store"));
+    fs::write(sled.join("store/rows.00000000"), rows).unwrap();
     recover(&reader.nodes()[0], &[]).await.expect_success();
     start_with_all_data(&mut reader).await;
     fs::remove_dir_all(kept).unwrap();

@@ -197,6 +197,8 @@ async fn only_voter_reports_lost_entries_and_rejects_missing_log() {
     publish(&cluster, 0, "lost").await;
     cluster.node(0).kill();
     Damage::ZeroTail.apply(&data);
+    // A store that has the lost entry would stop the start.
+    fs::remove_dir_all(data.join("sled")).unwrap();
     cluster.node(0).start();
     cluster.wait_ready().await;
     let status = cluster_status(cluster.client(0)).await.to_string();

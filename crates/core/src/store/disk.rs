@@ -6,6 +6,7 @@
 //! do not match the stored state header, is rebuilt. The caller decides whether the old one may be
 //! deleted. A full disk suspends only this store.
 
+mod applied_hint;
 mod background_sync;
 pub mod directory;
 pub(super) mod history;
@@ -239,6 +240,12 @@ impl DiskStore {
     #[must_use]
     pub fn read_header(dir: &Path) -> StoreHeader {
         probe::read_header(dir)
+    }
+
+    /// Returns the log index that the store has probably reached, without changing any file. Blocks.
+    #[must_use]
+    pub fn applied_hint(dir: &Path) -> Option<u64> {
+        applied_hint::read(dir)
     }
 
     /// Starts the writer thread, which opens or creates the directory. If that fails, the store

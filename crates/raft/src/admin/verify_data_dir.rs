@@ -77,8 +77,8 @@ pub fn verify(data_dir: &Path, keys: &Keys) -> Result<Findings, VerifyError> {
     let is_log_intact = findings.errors.len() == earlier_errors;
     let applied = store(&directory::store_dir(&data_dir.join("sled")), keys, &mut findings);
     if applied > newest.max(last) {
-        // A power loss can cause this too, but only a watermark can rule out damage.
-        if watermark.is_some() && is_log_intact {
+        // With other voters, a power loss can cause this too. Only a watermark can rule out damage.
+        if watermark.is_some_and(|it| it.has_peers) && is_log_intact {
             findings.repairable.push("store: ahead of the Raft log; it will be rebuilt".to_owned());
         } else {
             findings.errors.push("store: has entries that are missing from the log".to_owned());
@@ -289,7 +289,8 @@ fn store(dir: &Path, keys: &Keys, findings: &mut Findings) -> Option<LogId> {
     None
 }
 
-pub(super) fn load_copy(
+/// Loads a temporary copy of the store, because loading changes sled's files. Blocking.
+pub(crate) fn load_copy(
     dir: &Path,
     keys: &Keys,
     findings: &mut Findings,
@@ -309,6 +310,8 @@ fn load_copy_at(
     findings: &mut Findings,
 ) -> io::Result<LoadResult> {
     let options = DiskOptions { keys: keys.clone(), ..DiskOptions::default() };
+    // An interrupted check leaves its copy behind.
+    drop(fs::remove_dir_all(copy_dir));
     let loaded = copy(dir, copy_dir).map(|()| DiskStore::load(copy_dir, &options));
     if copy_dir.exists()
         && let Err(error) = fs::remove_dir_all(copy_dir)

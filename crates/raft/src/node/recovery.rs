@@ -1,8 +1,10 @@
 //! Opens and reconciles the identity, log, on-disk store and snapshots of a data directory.
 //!
 //! Startup first reads the files, and fails before it moves or deletes any if they do not give a
-//! state (`sources`). Only then does it count the start, repair the log and retire an unusable store.
+//! state (`sources`), or an older one than the store has (`short_log`). Only then does it
+//! count the start, repair the log and retire an unusable store.
 
+mod short_log;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -15,6 +17,7 @@ use quorate_core::file_io::at_path;
 use quorate_core::store::State;
 use quorate_core::store::disk::{DiskOptions, DiskStore, directory};
 
+use self::short_log::ShortLogCheck;
 use self::sources::{RecoveredState, StateSources, StoreUse, delete_discarded};
 use super::data_dir_layout::SecretSource;
 use super::identity::{Identity, IdentityError, has_interrupted_restore};
@@ -121,8 +124,15 @@ fn read(settings: &NodeSettings) -> Result<FoundData, StartError> {
     read_divergence(data_dir).map_err(io_error("read the divergence marker"))?;
     let snapshots = SnapshotDir::open_read_only(&data_dir.join("snapshot"), Arc::clone(&cluster));
     let snapshots = Arc::new(snapshots.with_keys(settings.keyring.keys()));
+    let short_log = ShortLogCheck { node: identity.node_id(), watermark: log.watermark };
+    let found_dir = directory::store_dir(&data_dir.join("sled"));
+    let is_foreign = |dir| is_new_identity || has_other_owner(dir, identity.node_id());
+    if !is_foreign(&found_dir) {
+        let newest = snapshots.newest_position().map_err(io_error("list the snapshots"))?;
+        short_log.check_copy(&found_dir, &settings.keyring.keys(), log.range().last.max(newest))?;
+    }
     let store_dir = store_dir(data_dir);
-    let origin = if is_new_identity || has_other_owner(&store_dir, identity.node_id()) {
+    let origin = if is_foreign(&store_dir) {
         StoreOrigin::Foreign
     } else if log.watermark.is_some() {
         StoreOrigin::OwnWithWatermark
@@ -130,9 +140,8 @@ fn read(settings: &NodeSettings) -> Result<FoundData, StartError> {
         StoreOrigin::OwnWithoutWatermark
     };
     let own_store = Some(store_dir.as_path()).filter(|_| origin != StoreOrigin::Foreign);
-    let reached = log.watermark.and_then(|record| record.reached());
     let mut sources =
-        StateSources::read(data_dir, own_store, disk_options(settings), &snapshots, reached)?;
+        StateSources::read(data_dir, own_store, disk_options(settings), &snapshots, short_log)?;
     sources.check(log.range())?;
     if let Some(error) = inventory.error {
         tracing::warn!(%error, "starting without an unreadable file; the others have all data");

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_core::encryption::{DecryptFailure, EncryptionError};
+use quorate_core::time::Revision;
 
 use super::identity::IdentityError;
 use super::version::FEATURE_LEVEL;
@@ -29,6 +30,18 @@ pub enum StartError {
          higher revision"
     )]
     Unrepairable(LogError),
+    /// The only voter's log has lost entries that its on-disk store has. The caller adds the
+    /// recovery command, which depends on its settings.
+    #[error(
+        "the Raft log ends at revision {log}, but the on-disk store has revision {store}, and no \
+         other voter can repair the log"
+    )]
+    LogBehindStore {
+        /// The last revision of the log and the snapshot.
+        log: Revision,
+        /// The store's revision.
+        store: Revision,
+    },
     /// A file's encryption key is missing or wrong, or the file was modified.
     #[error(transparent)]
     Encryption(#[from] EncryptionError),

@@ -15,6 +15,7 @@ use quorate_raft::node::Node;
 use quorate_raft::node::connection_limit::ConnectionLimiter;
 use quorate_raft::node::identity::write_durably;
 use quorate_raft::node::settings::NodeSettings;
+use quorate_raft::node::startup::StartError;
 use quorate_raft::types::Member;
 use tokio::net::TcpListener;
 
@@ -112,7 +113,9 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         node_settings(&settings, local_member.clone(), command(&ports.http_address))?;
     let Listeners { http, grpc, peer, dns, mcp_registry } = listeners;
     let at = (http.local_addr()?, grpc.local_addr()?, peer.local_addr()?);
-    let node = Node::start(raft_settings, peer.into_std()?, limiter.clone(), &mut registry).await?;
+    let node = Node::start(raft_settings, peer.into_std()?, limiter.clone(), &mut registry)
+        .await
+        .map_err(|error| explain_start_error(error, &settings))?;
     clock::follow_cluster(node.dates());
     if let Err(error) = bind::check_reachable(&settings, &node).await {
         node.stop().await;
@@ -183,6 +186,24 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         end = Ok(ExitReason::Signal);
     }
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
+}
+
+/// Adds the command that recovers the state of a store that is ahead of the log.
+fn explain_start_error(error: StartError, settings: &Settings) -> anyhow::Error {
+    if !matches!(error, StartError::LogBehindStore { .. }) {
+        return error.into();
+    }
+    // The operator may have another working directory.
+    let option = |flag, path: &Path| {
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        format!(" {}", shell::option(flag, &path.to_string_lossy()))
+    };
+    let data_dir = option("--data-dir", &settings.data_dir);
+    let key_file = settings.key_file.as_ref().map(|it| option("--encryption-key-file", &it.path));
+    anyhow::anyhow!(
+        "{error}; to continue with the store's data, run `quorate cluster recover{data_dir}{}`",
+        key_file.unwrap_or_default()
+    )
 }
 
 /// Logs where the console is, and how to replace an unoptimized build.

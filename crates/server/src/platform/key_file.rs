@@ -128,7 +128,7 @@ pub fn read_keys(path: &Path) -> Result<Vec<EncryptionKey>, KeyFileError> {
 /// A key file and the keys last read from it.
 #[derive(Debug, Clone)]
 pub struct KeyFile {
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     pub keyring: Arc<Keyring>,
 }
 

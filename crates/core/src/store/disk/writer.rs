@@ -20,7 +20,7 @@ use super::rebuild::{rebuild, write_diff};
 use super::sled_db::{catch_sled_panic, decode_applied_index};
 use super::sled_tree::{CompactionNeed, SledTree};
 use super::writer_state::{NO_INDEX, WriterShared};
-use super::{Batch, DiskOptions, StorageError, directory};
+use super::{Batch, DiskOptions, StorageError, applied_hint, directory};
 use crate::failpoint;
 use crate::store::{HistoryEntry, Store};
 
@@ -195,6 +195,9 @@ impl DiskWriter {
     /// Writes the pending changes, if any, to sled.
     fn write(&mut self) {
         if self.pending_since.take().is_some() && self.with_tree(SledTree::write).is_some() {
+            if let Some(index) = self.shared.written() {
+                applied_hint::write(&self.dir, index);
+            }
             failpoint::point("store-batch-written");
         }
     }

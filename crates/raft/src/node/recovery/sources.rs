@@ -13,6 +13,7 @@ use quorate_core::store::disk::{DiskOptions, DiskStore, LoadResult, StoreFault};
 use quorate_core::store::snapshot::SnapshotFileError;
 use quorate_core::store::{State, StateHeader};
 
+use super::short_log::ShortLogCheck;
 use crate::log::damage::LogRange;
 use crate::log::watermark::{RepairFloor, Watermark};
 use crate::membership::format;
@@ -54,8 +55,7 @@ pub(super) struct StateSources {
     newest: Option<LogId>,
     /// Loaded only if the store is not enough.
     snapshot: Option<LoadedSnapshot>,
-    /// The last entry that the watermark records.
-    reached: Option<LogId>,
+    short_log: ShortLogCheck,
 }
 
 fn applied(header: &StateHeader) -> Option<LogId> {
@@ -97,7 +97,7 @@ impl StateSources {
         store_dir: Option<&Path>,
         options: DiskOptions,
         snapshots: &Arc<SnapshotDir>,
-        reached: Option<LogId>,
+        short_log: ShortLogCheck,
     ) -> Result<Self, StartError> {
         // Check the feature level first, because data from a newer release may look corrupt.
         check_level(snapshots.newest_level().map_err(io_error("list the snapshots"))?)?;
@@ -110,7 +110,7 @@ impl StateSources {
             snapshots: Arc::clone(snapshots),
             newest: snapshots.newest_position().map_err(io_error("list the snapshots"))?,
             snapshot: None,
-            reached,
+            short_log,
         };
         sources.load_store()?;
         Ok(sources)
@@ -180,7 +180,8 @@ impl StateSources {
         }
         let uses_store = self.is_store_usable(snapshot, log);
         let has_start = uses_store || log.continues(snapshot);
-        let has_end = log.last.max(snapshot) >= self.reached.max(self.newest);
+        let reached = self.short_log.watermark.and_then(|record| record.reached());
+        let has_end = log.last.max(snapshot) >= reached.max(self.newest);
         match (unreadable, log.purged) {
             (Some(file), _) if !(has_start && has_end) => Err(StartError::Inaccessible(file)),
             (_, Some(purged)) if !has_start => {
@@ -198,7 +199,13 @@ impl StateSources {
                 );
                 Err(StartError::data_lost(&self.data_dir, problem))
             }
-            _ => Ok(if uses_store { StoreUse::Continue } else { StoreUse::Rebuild }),
+            _ if uses_store => Ok(StoreUse::Continue),
+            _ => {
+                if let StoreCondition::Valid(header) = &self.store {
+                    self.short_log.check(header, log.last.max(snapshot))?;
+                }
+                Ok(StoreUse::Rebuild)
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use crate::harness::{
 };
 use crate::storage::disk_faults::SmallDisk;
 
-async fn wait_for_voters(cluster: &Cluster, at: usize, count: usize) {
+pub(super) async fn wait_for_voters(cluster: &Cluster, at: usize, count: usize) {
     wait_until(&format!("{count} voters"), READY_TIMEOUT, async || {
         let status = cluster_status(cluster.client(at)).await;
         let members = status["members"].as_array()?;
@@ -132,6 +132,27 @@ async fn cli_adds_checks_and_removes_learner() {
     let unreachable =
         cluster_command(cluster.client(queried), &["add", "127.0.0.1:1"]).await.expect_failure();
     assert!(unreachable.contains("cannot reach a node at 127.0.0.1:1"), "{unreachable}");
+}
+
+#[tokio::test]
+async fn add_learner_fails_for_node_that_is_or_becomes_voter() {
+    let options = Options::default().long_write_deadline();
+    let mut cluster = Cluster::start_with(3, &options.switch("--auto-replace=false")).await;
+    let lost = cluster.followers().await[0];
+    let queried = (lost + 1) % 3;
+    let peer = cluster.nodes()[lost].peer();
+    let add = ["add", &peer, "--learner"];
+    let error = cluster_command(cluster.client(queried), &add).await.expect_failure();
+    assert!(error.contains("is already a voter, so it cannot be added as a learner"), "{error}");
+    cluster_command(cluster.client(queried), &["add", &peer]).await.expect_success();
+
+    // The empty node joins on its own, and is promoted as soon as its predecessor is removed.
+    cluster.node(lost).kill();
+    cluster.node(lost).wipe();
+    cluster.node(lost).start();
+    cluster.wait_ready().await;
+    let error = cluster_command(cluster.client(queried), &add).await.expect_failure();
+    assert!(error.contains("will become a voter, so it cannot be added as a learner"), "{error}");
 }
 
 #[tokio::test]

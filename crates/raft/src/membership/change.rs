@@ -161,13 +161,7 @@ impl MembershipChanger {
                 return ChangeOutcome::Rejected(explain_failed_hello(address, &status, remedy));
             }
         };
-        if let Some(cluster) = reply.cluster_id {
-            if Some(cluster) == self.peers.cluster.get().copied() {
-                return ChangeOutcome::Applied(format!(
-                    "node {} is already a member",
-                    format_id(reply.node_id)
-                ));
-            }
+        if let Some(cluster) = reply.cluster_id.filter(|it| Some(it) != self.peers.cluster.get()) {
             return ChangeOutcome::Rejected(format!(
                 "the node at {address} belongs to another cluster ({cluster:016x}) and has {}, \
                  while this cluster has {}: if you do not need its data, set it \
@@ -196,8 +190,18 @@ impl MembershipChanger {
             ));
         }
         let members = self.peers.stored_membership();
-        if members.membership().get_node(&id).is_some() {
-            return ChangeOutcome::Applied(format!("node {} is already a member", format_id(id)));
+        if let Some(stored) = members.membership().get_node(&id) {
+            let is_voter = members.membership().voter_ids().any(|voter| voter == id);
+            let id = format_id(id);
+            if !member.stays_learner || stored.stays_learner && !is_voter {
+                return ChangeOutcome::Applied(format!("node {id} is already a member"));
+            }
+            let role = if is_voter { "is already a voter" } else { "will become a voter" };
+            return ChangeOutcome::Rejected(format!(
+                "node {id} {role}, so it cannot be added as a learner: run `quorate cluster remove \
+                 {id}`, start the node with an empty data directory and --join-only but without \
+                 --peers, and add it again"
+            ));
         }
         let description = format!("added {} at {member} as a learner", format_id(id));
         let nodes = BTreeMap::from([(id, member)]);

@@ -210,6 +210,9 @@ async fn add_member(
              cluster status`"
         )
     })?;
+    if is_learner && member.is_voter {
+        bail!("node {} at {} is a voter, not a learner", member.id, member.peer);
+    }
     // Every node is first added as a learner, and the leader's response reports only that step.
     // Report the promotion to voter instead.
     if !is_learner && !before.is_ok_and(|status| find_member(&status, &name).is_ok()) {

@@ -1,6 +1,7 @@
 //! Tests of consensus: bootstrap, elections, failover, membership, reads, locks and upgrades.
 
 mod bootstrap;
+mod closed_peer_port;
 mod cluster_conflict;
 pub(crate) mod cluster_secret;
 mod damaged_snapshot;

@@ -7,7 +7,7 @@
 //!
 //! - `client`, `pool`, `connector`, `control_connection`, `listen`: outgoing and incoming
 //!   connections.
-//! - `tls`, [`certificates`], `authenticate`: encryption and peer authentication.
+//! - `tls`, [`certificates`], `authenticate`, [`gate`]: encryption and peer authentication.
 //! - `heartbeat`, `latency_monitor`, `round_trips`, `append_timeout`, `apply_backlog`,
 //!   `stall_guard`: pacing and timeouts.
 //! - `snapshot`, [`query`]: snapshot transfer, and the server's queries to other nodes.
@@ -20,6 +20,7 @@ mod client;
 pub(crate) mod codec;
 mod connector;
 pub(crate) mod control_connection;
+pub mod gate;
 pub(crate) mod generated;
 pub(crate) mod heartbeat;
 pub(crate) mod latency_monitor;

@@ -58,7 +58,7 @@ pub(crate) use self::ldap::{BindAccount, LdapSettings};
 use self::login::limit::LoginLimit;
 pub(crate) use self::login::limit::{LOGIN_BLOCKED, LoginRejected};
 pub(crate) use self::login::{Credentials, LoggedIn};
-pub(crate) use self::mode::{AuthState, StoredMode};
+pub(crate) use self::mode::{AuthState, StoredMode, enforcement_reader};
 use self::oidc::OidcKeyCache;
 pub(crate) use self::oidc::ca_and_secret_files::{ClientSecrets, IssuerFiles};
 pub(crate) use self::oidc::code_flow::{

@@ -7,6 +7,7 @@ use quorate_core::time::WallClock;
 use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::node::history_retention::HistoryRetention;
 use quorate_raft::node::settings::NodeSettings;
+use quorate_raft::peer::gate::AuthEnforcement;
 use quorate_raft::types::Member;
 
 use super::{EPOCH_MS, World, address, http_address};
@@ -45,6 +46,7 @@ impl World {
             auto_replace_after: Duration::from_secs(30),
             history: HistoryRetention::default(),
             secrets: vec!["secret".to_owned()],
+            read_enforcement: |_, _| AuthEnforcement::Off,
             certificates: None,
             keyring: self.keyring(index),
             heartbeat: Duration::from_millis(100) * factor,

@@ -23,6 +23,7 @@ use crate::node::identity_store::IdentityStore;
 use crate::node::state_machine::Raft;
 use crate::node::tasks::NodeTasks;
 use crate::peer::codec::member_from_wire;
+use crate::peer::gate::PeersClosed;
 use crate::peer::generated::HelloReply;
 use crate::peer::pool::PeerPool;
 use crate::peer::wrong_port;
@@ -128,7 +129,7 @@ impl Bootstrapper {
                 | BootstrapStep::TargetUnreachable(_) => {}
             }
             if matches!(step, BootstrapStep::PeersUnreachable(_) | BootstrapStep::WaitToJoin) {
-                rejected = self.wrong_port_alarm();
+                rejected = self.wrong_port_alarm().or_else(|| self.closed_peer_alarm());
             }
             let is_ordinary = rejected.is_none()
                 && (leaderless.is_some()
@@ -166,6 +167,13 @@ impl Bootstrapper {
             );
             Alarm::new(condition, wrong_port::REMEDY)
         })
+    }
+
+    /// Returns an alarm if a node in the `peers` setting accepts no peers.
+    fn closed_peer_alarm(&self) -> Option<Alarm> {
+        let peer = self.local.peers.iter().find(|it| self.peer_statuses.get(it).requires_secret)?;
+        let condition = format!("this node is not ready: {peer} rejected it");
+        Some(Alarm::new(condition, PeersClosed::SecretRequired.to_string()))
     }
 
     async fn step(&self) -> BootstrapStep {

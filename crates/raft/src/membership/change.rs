@@ -29,6 +29,7 @@ use crate::encryption::report::join_rejection;
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::{Raft, Replica};
 use crate::peer::codec::member_from_wire;
+use crate::peer::gate::{PeerGate, PeersClosed};
 use crate::peer::pool::{ClusterMember, PeerPool};
 use crate::types::{Member, NodeId, StoredMembership};
 use crate::write::propose::Proposer;
@@ -59,6 +60,7 @@ pub(crate) struct MembershipChanger {
     raft: Raft,
     replica: Arc<Replica>,
     peers: Arc<PeerPool>,
+    gate: Arc<PeerGate>,
     leadership: Arc<Leadership>,
     handshaker: Arc<Handshaker>,
     transfer: Arc<LeaderTransfer>,
@@ -81,6 +83,7 @@ impl MembershipChanger {
             raft: context.raft.clone(),
             replica: Arc::clone(&context.replica),
             peers: Arc::clone(&context.peers),
+            gate: Arc::clone(&context.gate),
             leadership: Arc::clone(&context.leadership),
             handshaker: Arc::clone(handshaker),
             transfer: Arc::clone(transfer),
@@ -152,7 +155,19 @@ impl MembershipChanger {
         }
     }
 
+    /// Returns the outcome of adding a node while this one accepts no peers.
+    fn outcome_if_closed(&self) -> Option<ChangeOutcome> {
+        Some(match self.gate.check().err()? {
+            // The request is retried.
+            PeersClosed::ModeUnknown => ChangeOutcome::NotLeader,
+            reason @ PeersClosed::SecretRequired => ChangeOutcome::Rejected(reason.to_string()),
+        })
+    }
+
     async fn add(&self, address: &str, stays_learner: bool) -> ChangeOutcome {
+        if let Some(outcome) = self.outcome_if_closed() {
+            return outcome;
+        }
         let reply = match self.handshaker.hello(address).await {
             Ok(reply) => reply,
             Err(status) => {
@@ -182,6 +197,10 @@ impl MembershipChanger {
     }
 
     async fn add_learner(&self, id: NodeId, member: Member) -> ChangeOutcome {
+        // The mode may have changed while the node was responding, or waiting for the lock.
+        if let Some(outcome) = self.outcome_if_closed() {
+            return outcome;
+        }
         if self.replica.store.is_retired(id) {
             return ChangeOutcome::Rejected(format!(
                 "node {} was removed from this cluster: delete its data directory before adding \

@@ -30,6 +30,7 @@ use crate::node::readiness::Readiness;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_to_wire};
+use crate::peer::gate::{PeerGate, PeersClosed};
 use crate::peer::generated::{self, ClockSource};
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, NodeId, log_id};
@@ -63,6 +64,7 @@ pub(crate) struct Handshaker {
     replica: Arc<Replica>,
     identity: Arc<IdentityStore>,
     peers: Arc<PeerPool>,
+    gate: Arc<PeerGate>,
     peer_statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
     leadership: Arc<Leadership>,
@@ -85,6 +87,7 @@ impl Handshaker {
             replica: Arc::clone(&context.replica),
             identity: Arc::clone(&context.identity),
             peers: Arc::clone(&context.peers),
+            gate: Arc::clone(&context.gate),
             peer_statuses: Arc::clone(&context.peer_statuses),
             handshakes: Arc::clone(&context.handshakes),
             leadership: Arc::clone(&context.leadership),
@@ -99,7 +102,7 @@ impl Handshaker {
         &self,
         address: &str,
     ) -> Result<generated::HelloReply, tonic::Status> {
-        let cluster = self.peers.cluster.get().copied();
+        let cluster = self.shared_cluster();
         let sent = Instant::now();
         let applied = self.applied().filter(|_| self.fence.divergence().is_none());
         let reply = self.local.hello(cluster, applied, address).await;
@@ -113,6 +116,13 @@ impl Handshaker {
             self.observe_clocks(&reply, clocks, sent);
         }
         Ok(reply)
+    }
+
+    /// Returns the cluster ID that a responding node may share. A node that accepts no peers treats
+    /// none as a member, whose response could stop it or set its clock.
+    fn shared_cluster(&self) -> Option<u64> {
+        let is_closed = self.gate.check() == Err(PeersClosed::SecretRequired);
+        self.peers.cluster.get().copied().filter(|_| !is_closed)
     }
 
     /// Returns the last entry that this node has applied.
@@ -277,8 +287,8 @@ impl Handshaker {
 
     /// Performs a handshake with the node at an address, and returns the address with the result.
     pub(super) async fn probe(&self, address: String) -> (String, HelloOutcome) {
-        let result = match (self.hello(&address).await, self.peers.cluster.get()) {
-            (Ok(reply), Some(cluster)) => self.check_reply(reply, *cluster).await,
+        let result = match (self.hello(&address).await, self.shared_cluster()) {
+            (Ok(reply), Some(cluster)) => self.check_reply(reply, cluster).await,
             (Err(_), _) | (_, None) => HelloOutcome::Absent,
         };
         (address, result)

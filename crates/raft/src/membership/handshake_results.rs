@@ -63,6 +63,8 @@ pub(crate) struct PeerStatus {
     pub(crate) has_secret_mismatch: bool,
     /// Whether the last hello RPC reached an HTTP or client gRPC port instead of a peer port.
     pub(crate) is_wrong_port: bool,
+    /// Whether the last hello RPC reached a node that accepts no peers without a cluster secret.
+    pub(crate) requires_secret: bool,
 }
 
 /// A caller with a different cluster secret.
@@ -100,6 +102,8 @@ impl PeerStatuses {
         peer_status.error = reply.as_ref().err().map(root_cause);
         peer_status.has_secret_mismatch =
             reply.as_ref().is_err_and(|status| status.code() == tonic::Code::Unauthenticated);
+        peer_status.requires_secret =
+            reply.as_ref().is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
         peer_status.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
         if let Ok(reply) = reply {
             peer_status.peer_info = Some(PeerInfo::from(reply));

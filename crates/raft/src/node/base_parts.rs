@@ -13,6 +13,7 @@ use crate::membership::conflict::state::ConflictState;
 use crate::membership::current_leader::Leadership;
 use crate::membership::handshake::state::Handshakes;
 use crate::membership::handshake_results::PeerStatuses;
+use crate::peer::gate::PeerGate;
 use crate::peer::pool::PeerPool;
 
 /// The components that most others in a node depend on. Each constructor clones only the fields
@@ -25,6 +26,7 @@ pub(crate) struct NodeContext {
     pub(crate) replica: Arc<Replica>,
     pub(crate) identity: Arc<IdentityStore>,
     pub(crate) peers: Arc<PeerPool>,
+    pub(crate) gate: Arc<PeerGate>,
     pub(crate) peer_statuses: Arc<PeerStatuses>,
     pub(crate) handshakes: Arc<Handshakes>,
     pub(crate) leadership: Arc<Leadership>,

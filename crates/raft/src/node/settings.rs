@@ -10,6 +10,7 @@ use super::history_retention::HistoryRetention;
 use crate::encryption::keyring::Keyring;
 use crate::host::Host;
 use crate::peer::certificates::Certificates;
+use crate::peer::gate::ReadEnforcement;
 use crate::types::Member;
 pub use crate::write::quota::DataLimits;
 
@@ -43,6 +44,9 @@ pub struct NodeSettings {
     /// The cluster secrets. Every peer call is checked against all of them, and this node presents
     /// the first.
     pub secrets: Vec<String>,
+    /// Reads whether access control is enforced. If it is, a single node without a cluster secret
+    /// accepts no peers.
+    pub read_enforcement: ReadEnforcement,
     /// Node certificates for the TLS handshake, used in addition to or instead of the cluster
     /// secret.
     pub certificates: Option<Certificates>,

@@ -39,6 +39,7 @@ use crate::log::LogStore;
 use crate::membership::current_leader::{self, Leadership};
 use crate::membership::handshake::state::{Handshakes, LocalNode};
 use crate::membership::incarnations::Incarnation;
+use crate::peer::gate::PeerGate;
 use crate::peer::generated::peer_server::PeerServer;
 use crate::peer::listen::incoming;
 use crate::peer::pool::PeerPool;
@@ -287,11 +288,14 @@ async fn assemble(
     let peers = Arc::new(PeerPool::new(local, Arc::clone(&cluster), incarnations, raft.clone()));
     let alarms = Arc::default();
     let supervisor = Supervisor::new(host.clone(), Arc::clone(&alarms));
+    let identity = Arc::new(IdentityStore::new(identity, cluster, host));
+    let gate = PeerGate::new(&peers, &applied, &fence, &identity, settings.read_enforcement);
     let context = NodeContext {
         log: handle,
         fence,
         replica: applied,
-        identity: Arc::new(IdentityStore::new(identity, cluster, host)),
+        identity,
+        gate: Arc::new(gate),
         peer_statuses: Arc::default(),
         handshakes: Arc::new(Handshakes::new(Arc::clone(&network.hello_needed))),
         leadership: Arc::new(Leadership::new(raft.clone(), Arc::clone(&peers))),

@@ -99,6 +99,7 @@ mod tests {
 
     use crate::node::history_retention::HistoryRetention;
     use crate::node::settings::NodeSettings;
+    use crate::peer::gate::AuthEnforcement;
     use crate::types::Member;
 
     /// Regression test: `status` deadlocked when it borrowed the leader twice with a leader change
@@ -120,6 +121,7 @@ mod tests {
             auto_replace_after: Duration::from_secs(30),
             history: HistoryRetention::default(),
             secrets: Vec::new(),
+            read_enforcement: |_, _| AuthEnforcement::Off,
             certificates: None,
             keyring: std::sync::Arc::default(),
             heartbeat: Duration::from_millis(100),

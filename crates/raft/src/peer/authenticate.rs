@@ -7,6 +7,7 @@ use subtle::ConstantTimeEq;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
+use super::gate::PeerGate;
 use super::pool::PeerPool;
 use super::tls::PeerSecurity;
 use super::{
@@ -55,6 +56,7 @@ pub(crate) struct PeerAuthenticator {
     replica: Arc<Replica>,
     identity: Arc<IdentityStore>,
     peers: Arc<PeerPool>,
+    gate: Arc<PeerGate>,
     peer_statuses: Arc<PeerStatuses>,
     handshakes: Arc<Handshakes>,
 }
@@ -67,6 +69,7 @@ impl PeerAuthenticator {
             replica: Arc::clone(&context.replica),
             identity: Arc::clone(&context.identity),
             peers: Arc::clone(&context.peers),
+            gate: Arc::clone(&context.gate),
             peer_statuses: Arc::clone(&context.peer_statuses),
             handshakes: Arc::clone(&context.handshakes),
         }
@@ -77,9 +80,16 @@ impl PeerAuthenticator {
         self.local.credentials.security.as_ref()
     }
 
+    /// Checks that this node accepts peers. A stream repeats this check for each message, because
+    /// it may have been opened before access control was enforced.
+    pub(super) fn check_open(&self) -> Result<(), Status> {
+        self.gate.check().inspect_err(|_| self.count_rejected_call()).map_err(Status::from)
+    }
+
     /// Checks the caller's cluster secret, and returns the node ID that it claims. Every peer call
     /// must pass this check.
     pub(super) fn check_secret(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
+        self.check_open()?;
         let secrets = &self.local.credentials.secrets;
         let given =
             caller.metadata.get(SECRET_KEY).map(|value| value.as_bytes()).unwrap_or_default();

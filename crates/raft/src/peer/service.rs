@@ -213,6 +213,7 @@ impl generated::peer_server::Peer for PeerService {
         let rejection = Arc::new(OnceLock::new());
         let reject = Arc::clone(&rejection);
         let fence = Arc::clone(&self.fence);
+        let authenticator = self.authenticator();
         let requests = tokio_stream::StreamExt::map_while(request.into_inner(), move |request| {
             // End the stream on an error, which means that the leader closed it or the connection
             // broke. The leader then opens another.
@@ -223,7 +224,8 @@ impl generated::peer_server::Peer for PeerService {
                 .ok()?;
             let entries = request.entries.iter().map(|entry| entry.log_id);
             let entries = entries.chain(request.prev_log_id).chain(request.leader_commit);
-            if let Err(status) = fence.check_leader(&request.vote, entries) {
+            let checked = authenticator.check_open();
+            if let Err(status) = checked.and_then(|()| fence.check_leader(&request.vote, entries)) {
                 reject.get_or_init(|| status);
                 return None;
             }
@@ -281,6 +283,7 @@ impl generated::peer_server::Peer for PeerService {
         let (vote, snapshot) =
             snapshot::receive(request.into_inner(), self.tasks.host(), &self.replica.snapshots)
                 .await?;
+        self.authenticator.check_open()?;
         self.fence.check_leader(&vote, snapshot.meta.last_log_id)?;
         let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         Ok(Response::new(generated::SnapshotReply {
@@ -321,7 +324,10 @@ impl generated::peer_server::Peer for PeerService {
         let (rejections, queue) = mpsc::channel(REJECTION_QUEUE_CAPACITY);
         let proposer = Arc::clone(&self.handlers.proposer);
         let tasks = Arc::clone(&self.tasks);
-        let take = receive_proposals(proposer, tasks, origin, request.into_inner(), rejections);
+        let authenticator = self.authenticator();
+        let requests =
+            request.into_inner().take_while(move |_| ready(authenticator.check_open().is_ok()));
+        let take = receive_proposals(proposer, tasks, origin, requests, rejections);
         self.tasks.spawn(&tokio::runtime::Handle::current(), take);
         Ok(Response::new(Box::pin(ReceiverStream::new(queue).map(Ok))))
     }
@@ -380,7 +386,7 @@ async fn receive_proposals(
     proposer: Arc<Proposer>,
     tasks: Arc<NodeTasks>,
     origin: NodeId,
-    mut requests: Streaming<generated::ForwardRequest>,
+    mut requests: impl Stream<Item = Result<generated::ForwardRequest, Status>> + Unpin,
     rejections: mpsc::Sender<generated::ForwardReply>,
 ) {
     loop {

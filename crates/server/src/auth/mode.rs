@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use quorate_core::store::Store;
+use quorate_raft::peer::gate::{AuthEnforcement, ReadEnforcement};
 
 use super::Auth;
 use super::records::{self, AuthMode, ModeRecord};
@@ -34,6 +35,16 @@ impl StoredMode {
             }
             None => Self::Absent,
         })
+    }
+
+    const fn effective(self, waits_for_mode: bool) -> AuthState {
+        match self {
+            Self::Set(AuthMode::Off) | Self::Absent => AuthState::Off,
+            Self::Set(AuthMode::Observe) => AuthState::Observing,
+            Self::Set(AuthMode::Enforce) => AuthState::Enforcing,
+            _ if !waits_for_mode => AuthState::Off,
+            Self::AwaitingBootstrap | Self::Unset | Self::Unreadable => AuthState::Pending,
+        }
     }
 }
 
@@ -74,16 +85,25 @@ impl Auth {
     }
 
     fn read_auth_state(&self) -> AuthState {
-        match StoredMode::read(self.node.store(), self.settings.was_created_with_auth) {
-            StoredMode::Set(AuthMode::Off) | StoredMode::Absent => AuthState::Off,
-            StoredMode::Set(AuthMode::Observe) => AuthState::Observing,
-            StoredMode::Set(AuthMode::Enforce) => AuthState::Enforcing,
-            _ if !self.settings.waits_for_mode => AuthState::Off,
-            StoredMode::AwaitingBootstrap | StoredMode::Unset | StoredMode::Unreadable => {
-                AuthState::Pending
-            }
+        StoredMode::read(self.node.store(), self.settings.was_created_with_auth)
+            .effective(self.settings.waits_for_mode)
+    }
+}
+
+/// Returns the function through which Raft reads the effective auth mode. Raft handles peer calls
+/// before [`Auth`] exists.
+pub(crate) fn enforcement_reader(waits_for_mode: bool) -> ReadEnforcement {
+    fn read<const WAITS_FOR_MODE: bool>(
+        store: &Store,
+        was_created_with_auth: bool,
+    ) -> AuthEnforcement {
+        match StoredMode::read(store, was_created_with_auth).effective(WAITS_FOR_MODE) {
+            AuthState::Off | AuthState::Observing => AuthEnforcement::Off,
+            AuthState::Pending => AuthEnforcement::Pending,
+            AuthState::Enforcing => AuthEnforcement::On,
         }
     }
+    if waits_for_mode { read::<true> } else { read::<false> }
 }
 
 #[cfg(test)]

@@ -253,6 +253,7 @@ fn node_settings(
         history: settings.history,
         data_limits: local_data_limits(settings.data_quota_bytes),
         secrets: secret_texts(settings),
+        read_enforcement: auth::enforcement_reader(waits_for_mode(settings)),
         certificates: settings.peer_tls.as_ref().map(|tls| tls.certificates.clone()),
         keyring: settings.key_file.clone().map(|file| file.keyring).unwrap_or_default(),
         heartbeat: raft.heartbeat,
@@ -405,6 +406,11 @@ fn warn_about_stray_whitespace(settings: &Settings) {
     }
 }
 
+/// Returns whether this node sets the auth mode of a new cluster, and serves nothing before that.
+fn waits_for_mode(settings: &Settings) -> bool {
+    settings.is_exposed() || settings.auth.is_some()
+}
+
 /// Builds the node-local auth settings. If a key cannot be stored, a temporary one is used, and
 /// users must log in again after a restart.
 fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::AuthSettings {
@@ -438,7 +444,7 @@ fn auth_settings(settings: &Settings, node: &Node, metrics: &Metrics) -> auth::A
     }
     auth::AuthSettings {
         is_exposed: settings.is_exposed(),
-        waits_for_mode: settings.is_exposed() || settings.auth.is_some(),
+        waits_for_mode: waits_for_mode(settings),
         was_created_with_auth: node.was_created_with_auth(),
         is_secret_shared: settings.cluster_secret.is_some(),
         secrets: if secrets.is_empty() { vec![own()] } else { secrets },

@@ -125,6 +125,8 @@ pub(crate) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy
             "cluster secret mismatch with {address}: use the same cluster_secret_file on both \
              nodes. If they already match, check the node certificates and {use_peer_port}"
         )
+    } else if status.code() == tonic::Code::PermissionDenied {
+        format!("{address} rejected this node: {}", status.message())
     } else {
         format!("cannot reach a node at {address} ({}): {remedy}", root_cause(status))
     }

@@ -16,10 +16,11 @@ use crate::membership::format;
 use crate::node::Node;
 use crate::node::connection_limit::ConnectionLimiter;
 use crate::node::version::FEATURE_LEVEL;
+use crate::peer::gate::AuthEnforcement;
 use crate::snapshot::file_name;
 use crate::types::{Entry, Member, StoredMembership};
 
-fn settings(data_dir: &Path) -> NodeSettings {
+pub(crate) fn settings(data_dir: &Path) -> NodeSettings {
     NodeSettings {
         data_dir: data_dir.to_owned(),
         local_member: Member::default(),
@@ -32,6 +33,7 @@ fn settings(data_dir: &Path) -> NodeSettings {
         history: crate::node::history_retention::HistoryRetention::default(),
         auto_replace_after: Duration::ZERO,
         secrets: Vec::new(),
+        read_enforcement: |_, _| AuthEnforcement::Off,
         certificates: None,
         keyring: Arc::default(),
         heartbeat: Duration::ZERO,

@@ -49,7 +49,7 @@ async fn upload(address: SocketAddr, path: &str, file: Option<&[u8]>) -> RawResp
     }
     body.extend_from_slice(b"--B--\r\n");
     let mut request = format!(
-        "POST {path} HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; boundary=B\r\n\
+        "POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: multipart/form-data; boundary=B\r\n\
          Content-Length: {}\r\n\r\n",
         body.len()
     )
@@ -59,7 +59,7 @@ async fn upload(address: SocketAddr, path: &str, file: Option<&[u8]>) -> RawResp
 }
 
 async fn get(address: SocketAddr, path: &str) -> RawResponse {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
     exchange_bytes(address, request.as_bytes()).await
 }
 
@@ -80,7 +80,7 @@ async fn send(
     let is_form = !headers.contains("Content-Type");
     let form = if is_form { "Content-Type: application/x-www-form-urlencoded\r\n" } else { "" };
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: x\r\n{form}{headers}Content-Length: {length}\r\n\r\n{body}"
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{form}{headers}Content-Length: {length}\r\n\r\n{body}"
     );
     exchange_bytes(address, request.as_bytes()).await
 }
@@ -210,18 +210,19 @@ async fn errors_explain_the_fix() {
     }
     let archive = zip_entries(&[("G/a", "1")]);
     let head = format!(
-        "POST {V1} HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+        "POST {V1} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\n\
          Content-Length: {}\r\n\r\n",
         archive.len()
     );
     let sent_as_data = [head.as_bytes(), &archive].concat();
     let long = format!(
-        "GET /nacos/v1/cs/configs?dataId={} HTTP/1.1\r\nHost: x\r\n\r\n",
+        "GET /nacos/v1/cs/configs?dataId={} HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "a".repeat(70_000)
     );
-    let quoted = b"GET /nacos/v1/cs/configs?dataId=\"a\"&group=G HTTP/1.1\r\nHost: x\r\n\r\n";
+    let quoted =
+        b"GET /nacos/v1/cs/configs?dataId=\"a\"&group=G HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let name =
-        b"GET /nacos/v3/admin/cs/config?dataId=a%20b&groupName=G HTTP/1.1\r\nHost: x\r\n\r\n";
+        b"GET /nacos/v3/admin/cs/config?dataId=a%20b&groupName=G HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for (request, status, reason) in [
         (&sent_as_data[..], 400, "--form file=@"),
         (quoted, 400, "%22"),

@@ -8,6 +8,7 @@ const FILE_CALLS: [&str; 5] =
 
 /// The modules of the server library that access files, each with the thread that does so.
 const FILE_USERS: &[(&str, &str)] = &[
+    ("api/host_filter", "any, only for an unknown host name, because /etc/hosts is a local file"),
     ("audit/", "the audit thread, `FileThreads` and the blocking pool"),
     ("auth/ldap/settings", "`FileThreads`"),
     ("auth/oidc/ca_and_secret_files", "the blocking pool, one call at a time"),

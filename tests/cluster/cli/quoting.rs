@@ -38,7 +38,8 @@ async fn assert_has_argument(message: &str, argument: &str, dir: &Path) {
 #[tokio::test]
 async fn suggested_commands_quote_names_and_paths() {
     let mut cluster = Cluster::start_standalone(&Options::default()).await;
-    let home = tempfile::tempdir().unwrap();
+    // The data directory is moved here, so both must be on one file system.
+    let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let dir = home.path();
     let path = |extension| format!("{}/my {NAME}.{extension}", dir.display());
     let server = format!("http://{}", cluster.client(0).address());

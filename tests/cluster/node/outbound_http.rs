@@ -121,7 +121,8 @@ async fn oidc_requests_use_system_trust_store() {
 async fn cli_uses_https_proxy_except_for_loopback() {
     let options = Options::default()
         .with("--tls-certificate-file", fixture("proxied.pem"))
-        .with("--tls-key-file", fixture("proxied.key"));
+        .with("--tls-key-file", fixture("proxied.key"))
+        .with("--allowed-hosts", HOST);
     let cluster = Cluster::start_standalone(&options).await;
     let address = cluster.client(0).address().to_string();
     let proxy = Proxy::start(Some(address.parse().unwrap())).await;

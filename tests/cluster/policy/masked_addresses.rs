@@ -23,6 +23,8 @@ struct Readers {
     admin: Caller,
     plain: Caller,
     masked: Caller,
+    /// The revision before any rollout.
+    start: u64,
 }
 
 impl Readers {
@@ -30,10 +32,10 @@ impl Readers {
         let options = Options::default().with("--rollout-check-interval", "100ms");
         let auth = AuthCluster::start_with(1, options).await;
         let admin = Caller::new(auth.cluster.client(0), "dev").with_token(auth.token("nacos"));
-        ok(&admin.publish("app", "old").await);
+        let start = admin.publish("app", "old").await.revision();
         let plain = admin.new_user(&auth, "plain", "r").await;
         let masked = admin.new_user(&auth, "masked", "mv").await;
-        Self { auth, admin, plain, masked }
+        Self { auth, admin, plain, masked, start }
     }
 
     async fn start_client(&self, address: &str) -> GrpcClient {
@@ -70,7 +72,8 @@ impl Readers {
         admin_ok(&self.auth.cluster, &["role", "grant", "masked", "dev:*:config/end", "r"]).await;
         let end = self.admin.publish("end", &caller.token).await.revision();
         let headers = [("accessToken", &*caller.token)];
-        let mut watch = EventStream::open(&caller.client, "after=0", &headers).await;
+        let query = format!("after={}", self.start);
+        let mut watch = EventStream::open(&caller.client, &query, &headers).await;
         let mut events = String::new();
         while let Some(event) = watch.next().await.filter(|it| it["revision"] != end) {
             events += &event.to_string();

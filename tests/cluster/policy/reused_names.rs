@@ -47,8 +47,9 @@ async fn new_account_revives_no_rollout_or_token() {
 
 #[tokio::test]
 async fn new_account_revives_no_approval_but_can_give_one() {
-    let dev = FrozenNamespace::start(r#"{"rules": [{"approvals": 2}]}"#).await;
+    let dev = FrozenNamespace::start(r#"{"rules": [{"approvals": 2, "freeze": true}]}"#).await;
     let id = submit(&dev.user("ada", "rw").await, "app").await;
+    dev.unfreeze().await;
     ok(&dev.user("bob", "rv").await.act(id, "approve").await);
     let bob = recreate(&dev, "bob", "rv").await;
     assert_eq!(approvers(&bob.rollout(id).await), [""; 0]);

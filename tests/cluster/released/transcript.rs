@@ -91,6 +91,14 @@ pub(super) fn difference(released: &Value, actual: &Value, level: Match) -> Opti
             // The method and path of a request have moved from an audit record's `action` to its `route`.
             let is_route = name == "action" && value.as_str().is_some_and(|it| it.contains(" /"));
             let route = found.get("route").filter(|_| is_route);
+            // `service update` now sends one request to a native route.
+            let is_service_update =
+                value.as_str().is_some_and(|it| it.starts_with("PUT /v3/console/ns/service"));
+            if is_service_update
+                && route.is_some_and(|it| it == "POST /quorate/v1/services/settings")
+            {
+                return None;
+            }
             let Some(found) = route.or(found.get(name)) else {
                 return Some(format!(".{name} is missing"));
             };

@@ -12,7 +12,7 @@ use super::grace::InstanceGrace;
 use super::messages::{InstanceSyncError, OrphanedSets, SyncRequest};
 use super::orphan_merge::{OrphanMerge, TOLERANCE, is_later};
 use super::routes::SyncRoutes;
-use super::wait::{InstanceWait, Transfer, TransferPosition};
+use super::wait::{InstanceWait, SetTransfer, TransferPosition};
 use crate::types::NodeId;
 
 /// Returns the time that lies `age_ms` before `now`, if the monotonic clock can represent it.
@@ -179,7 +179,7 @@ impl OrphanExchange<'_> {
         download: &mut OrphanDownload,
         is_wanted: impl Fn() -> bool,
     ) -> Result<(), InstanceSyncError> {
-        let transfer = Transfer::Copy { set, has_cache: download.has_cache };
+        let transfer = SetTransfer::Copy { set, has_cache: download.has_cache };
         loop {
             if !is_wanted() {
                 download.parts.remove(&set);

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::messages::{InstanceSyncError, SyncRequest};
 use super::orphan_exchange::{OrphanDownload, OrphanExchange};
 use super::routes::{IDLE_TIMEOUT, LONG_POLL_TIMEOUT, RESPONSE_SLACK};
-use super::wait::{Delivery, Transfer, TransferPosition};
+use super::wait::{Delivery, SetTransfer, TransferPosition};
 use crate::peer::pool::PeerPool;
 use crate::types::NodeId;
 
@@ -142,7 +142,7 @@ impl PeerSync<'_> {
         };
         let on_bytes = |bytes| {
             let position = TransferPosition { since: known.version, bytes };
-            wait.record_bytes(id, Transfer::Own(known.set), position);
+            wait.record_bytes(id, SetTransfer::Own(known.set), position);
         };
         let payload = routes.download(id, &request, on_bytes).await?;
         Ok((Delta::decode(&payload)?, delivery))

@@ -37,7 +37,7 @@ pub(super) enum Delivery {
 
 /// One record set that a peer sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Transfer {
+pub(super) enum SetTransfer {
     /// The peer's own set.
     Own(SetId),
     /// The peer's copy of another set, before or after the peer has loaded its cache file.
@@ -93,7 +93,7 @@ struct PeerWait {
     /// The time for which the peer has responded since the last progress.
     stalled_for: Duration,
     /// The furthest position of each transfer. A retry makes progress only beyond it.
-    furthest: BTreeMap<Transfer, TransferPosition>,
+    furthest: BTreeMap<SetTransfer, TransferPosition>,
     /// Whether the peer's own set has been complete once.
     has_own_set: bool,
     /// Whether the peer has nothing more to send until it has loaded its cache file.
@@ -103,9 +103,9 @@ struct PeerWait {
 }
 
 impl PeerWait {
-    fn advance(&mut self, transfer: Transfer, position: TransferPosition) {
+    fn advance(&mut self, transfer: SetTransfer, position: TransferPosition) {
         let mut furthest = self.furthest.get(&transfer).copied();
-        if let Transfer::Own(_) = transfer {
+        if let SetTransfer::Own(_) = transfer {
             // Later changes, or the new set of a peer in a crash loop, are not what this node waits for.
             if self.has_own_set {
                 return;
@@ -285,7 +285,12 @@ impl InstanceWait {
     }
 
     /// Records that bytes of a delta have arrived.
-    pub(super) fn record_bytes(&self, id: NodeId, transfer: Transfer, position: TransferPosition) {
+    pub(super) fn record_bytes(
+        &self,
+        id: NodeId,
+        transfer: SetTransfer,
+        position: TransferPosition,
+    ) {
         self.update_peer(id, |peer| {
             peer.silent_for = Duration::ZERO;
             if let Some(wait) = &mut peer.wait {

@@ -68,7 +68,7 @@ async fn every_change_is_listed_once_after_trimming_and_restarts() {
 
     displace_history(&auth).await;
     expected.extend(["nacos publish"; OVER_HISTORY_LIMIT]);
-    let (_, history) = auth.request_as("nacos", "GET", "/quorate/v1/history?limit=1000").await;
+    let (_, history) = auth.request_as("nacos", "GET", "/quorate/v1/history?limit=200").await;
     assert_eq!(history.matches(r#""dataId":"a""#).count(), 100, "{history}");
     assert_eq!(changes_of_a(&auth).await, expected);
 

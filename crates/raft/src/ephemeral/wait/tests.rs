@@ -4,7 +4,7 @@ use super::*;
 
 const FIRST: NodeId = 1;
 const SECOND: NodeId = 2;
-const SET: Transfer = Transfer::Own(SetId { node: FIRST, epoch: 1 });
+const SET: SetTransfer = SetTransfer::Own(SetId { node: FIRST, epoch: 1 });
 
 /// A node with two peers.
 struct WaitingNode {
@@ -47,7 +47,7 @@ impl WaitingNode {
         self.wait.record_delivery(id, Delivery::Complete);
     }
 
-    fn receive(&self, transfer: Transfer, since: u64, bytes: u64) {
+    fn receive(&self, transfer: SetTransfer, since: u64, bytes: u64) {
         self.wait.record_bytes(FIRST, transfer, TransferPosition { since, bytes });
     }
 
@@ -106,7 +106,7 @@ fn crash_loop_of_starting_peer_ends_wait_without_alarm() {
     node.deliver(SECOND);
     let restart = |epoch| {
         node.wait.record_delivery(FIRST, Delivery::Incomplete);
-        node.receive(Transfer::Own(SetId { node: FIRST, epoch }), 0, 1);
+        node.receive(SetTransfer::Own(SetId { node: FIRST, epoch }), 0, 1);
         node.wait.record_delivery(FIRST, Delivery::WithoutCache);
     };
     assert_eq!(node.seconds_until_served(restart), Some(6));
@@ -161,7 +161,7 @@ fn node_without_leader_serves_cache_until_peer_starts() {
     node.wait.record_delivery(FIRST, Delivery::WithoutCache);
     node.sample.peers.insert(FIRST, true);
     assert!(node.run(1).has_lists);
-    node.receive(Transfer::Copy { set: SetId::default(), has_cache: true }, 0, 1);
+    node.receive(SetTransfer::Copy { set: SetId::default(), has_cache: true }, 0, 1);
     assert!(!node.wait.status().has_lists);
     node.deliver(FIRST);
     assert!(node.wait.status().has_lists);

@@ -315,7 +315,9 @@ impl ApiClient {
         let denied = header("quorate-denied");
         // No size limit, because backups and exports are as large as the cluster's data.
         let body = response.body(usize::MAX).await?;
-        let denial = (status == 403 && self.context.is_some()).then(|| Denial {
+        // The server's own message says how to allow a host name.
+        let is_denial = status == 403 && error_code.as_deref() != Some("host_not_allowed");
+        let denial = (is_denial && self.context.is_some()).then(|| Denial {
             credential: self.credential(),
             request: format!("{method} {}", path.split('?').next().unwrap_or_default()),
             header: denied.as_ref().map(|value| value.as_bytes()),

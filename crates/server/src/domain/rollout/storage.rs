@@ -7,9 +7,11 @@ use bytes::Bytes;
 use quorate_core::codec::{decode_proposal, encode_command};
 use quorate_core::command::{ChangeItem, Command};
 use quorate_core::failpoint;
+use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
+use quorate_raft::node::Node;
 
 use super::gates::baseline::StepBaseline;
 use super::progress::RolloutState;
@@ -110,6 +112,12 @@ impl StoredRollout {
         let early = self.rollout.creation_revision.filter(|_| is_creation);
         early.map(Revision).or_else(|| self.completed_revision())
     }
+}
+
+/// Returns the configs that a rollout changes. It checks no permission, so the result is only for the
+/// audit log.
+pub(crate) fn config_keys(node: &Node, id: u64) -> Option<Vec<GroupKey>> {
+    StoredRollout::find(&node.store().snapshot(), id).map(|stored| stored.rollout.keys())
 }
 
 /// Returns the rollouts that have ended since a time or have unrecovered clients, newest first.

@@ -13,7 +13,7 @@ use crate::audit::MAX_FIELD_CHARS;
 use crate::auth::{Resource, ResourcePath};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
 use crate::codec::form::{Form, FormParams};
-use crate::domain::rollout::storage::StoredRollout;
+use crate::domain::rollout;
 
 /// The parameters that describe a request. No others are recorded, because they may hold config
 /// content, passwords or tokens.
@@ -177,6 +177,12 @@ impl AuditSubject {
                     return self.add(name, "default");
                 }
                 let name: String = name.chars().take(MAX_FIELD_CHARS).collect();
+                // A checker with a type replaces the stored one, so its type describes the change.
+                if let Some(Value::String(kind)) = fields.get("type")
+                    && name == "cluster.healthChecker"
+                {
+                    return self.add(&name, kind);
+                }
                 for (inner, value) in fields {
                     let is_secret = is_secret || SECRET_FIELDS.contains(&inner.as_str());
                     self.add_json(&format!("{name}.{inner}"), value, is_secret);
@@ -289,10 +295,10 @@ impl AuditSubject {
 
 /// Returns the audit resource of a rollout: its ID and its configs.
 pub(crate) fn describe_rollout(node: &Node, id: u64) -> String {
-    let Some(stored) = StoredRollout::find(&node.store().snapshot(), id) else {
+    let Some(keys) = rollout::storage::config_keys(node, id) else {
         return format!("rollout {id}");
     };
-    format!("rollout {id}: {}", list_configs(&Vec::from_iter(&stored.rollout.keys())))
+    format!("rollout {id}: {}", list_configs(&Vec::from_iter(&keys)))
 }
 
 /// Lists as many configs as fit in an audit record, and counts the others.
@@ -338,6 +344,11 @@ mod tests {
             (json!({"transfer": {"to": null}}), "transfer=default"),
             (json!({"remove": ["a", "b"], "reason": "too old"}), r#"reason="too old" remove=a,b"#),
             (json!({"instances": [{"ip": "::1", "port": 80}]}), "instances=::1:80"),
+            (
+                json!({"cluster": {"healthChecker": {"type": "MYSQL", "pwd": "a"}}}),
+                "cluster.healthChecker=MYSQL",
+            ),
+            (json!({"cluster": {"healthChecker": {"pwd": "a"}}}), "cluster.healthChecker.pwd=***"),
             (json!({"metadata": {"ip": "a", "port": 1}}), "metadata.ip=*** metadata.port=***"),
             (
                 json!({"metadata": {"a": null}, "password": "b"}),

@@ -134,11 +134,13 @@ impl Denial<'_> {
         let is_for_secret =
             ["/quorate/v1/cluster", "/quorate/v1/backup"].iter().any(|path| request.contains(path));
         let advice = if !is_for_secret {
-            "While access control is not enforced, run administrative commands on the node's host"
+            "While access control is not enforced, run administrative commands on the node's host, \
+             with localhost or 127.0.0.1 in --server"
         } else if *credential == CredentialKind::ClusterSecret {
             credential.advice_if_rejected()
         } else {
-            "Run the command on the node's host, or pass --cluster-secret-file"
+            "Run the command on the node's host with localhost or 127.0.0.1 in --server, \
+             or pass --cluster-secret-file"
         };
         Some(format!("permission denied: {}. {advice}", message.trim().trim_end_matches('.')))
     }

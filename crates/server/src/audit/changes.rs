@@ -51,7 +51,7 @@ impl ChangePosition {
 
 /// A config change. It is stored as an array of its fields, in this order.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(crate) struct ConfigChange<'a> {
+pub(crate) struct AuditedChange<'a> {
     time_ms: u64,
     revision: u64,
     id: u64,
@@ -65,7 +65,7 @@ pub(crate) struct ConfigChange<'a> {
     gray_name: Cow<'a, str>,
 }
 
-impl Serialize for ConfigChange<'_> {
+impl Serialize for AuditedChange<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { time_ms, revision, id, user, address, action, namespace, group, .. } = self;
         let Self { data_id, gray_name, .. } = self;
@@ -74,7 +74,7 @@ impl Serialize for ConfigChange<'_> {
     }
 }
 
-impl<'a> From<ChangeSummary<'a>> for ConfigChange<'a> {
+impl<'a> From<ChangeSummary<'a>> for AuditedChange<'a> {
     fn from(change: ChangeSummary<'a>) -> Self {
         let ChangeSummary { id, revision, time, operation, key, gray_name, user, address } = change;
         let [namespace, group, data_id] = key;
@@ -97,7 +97,7 @@ impl<'a> From<ChangeSummary<'a>> for ConfigChange<'a> {
     }
 }
 
-impl<'a> ConfigChange<'a> {
+impl<'a> AuditedChange<'a> {
     /// Describes a history entry without its author, which would need a read from disk.
     pub(crate) fn without_author(entry: &'a HistoryEntry) -> Self {
         Self::from(ChangeSummary {
@@ -140,5 +140,5 @@ impl<'a> ConfigChange<'a> {
 #[derive(Default, Serialize, Deserialize)]
 struct ChangeLine<'a> {
     /// Oldest first.
-    changes: Vec<ConfigChange<'a>>,
+    changes: Vec<AuditedChange<'a>>,
 }

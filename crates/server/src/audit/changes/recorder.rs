@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::super::chain::ChainHead;
 use super::super::files::RotatingLog;
-use super::{ChangeLine, ChangePosition, ConfigChange, search};
+use super::{AuditedChange, ChangeLine, ChangePosition, search};
 
 /// Time for which changes are collected before they are written.
 const LINGER: Duration = Duration::from_millis(100);
@@ -116,7 +116,7 @@ impl ChangeRecorder {
         };
         let last = self.last.unwrap_or_default();
         let unwritten =
-            batch.changes().filter(|it| ConfigChange::from(*it).position().follows(last));
+            batch.changes().filter(|it| AuditedChange::from(*it).position().follows(last));
         self.dropped.inc_by(unwritten.count() as u64);
         if !std::mem::replace(&mut self.is_failing, true) {
             let directory = self.log.directory.display();
@@ -138,7 +138,7 @@ impl ChangeRecorder {
         };
         let mut pending = PendingLine::default();
         for summary in batch.changes() {
-            let position = ConfigChange::from(summary).position();
+            let position = AuditedChange::from(summary).position();
             // After a restart, the node applies some changes again.
             if !position.follows(last) {
                 continue;

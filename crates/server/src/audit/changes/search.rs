@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::paging::ScanBudget;
 use super::super::{AuditFilter, reader};
-use super::{ChangeLine, ChangePosition, ConfigChange};
+use super::{AuditedChange, ChangeLine, ChangePosition};
 
 /// The unit in which files are read backward. A line belongs to the block in which it starts.
 const BLOCK_BYTES: u64 = 128 * 1024;
@@ -24,7 +24,7 @@ const MAX_FOUND: usize = 2000;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct FoundChanges {
     /// Newest first.
-    pub(crate) changes: Vec<ConfigChange<'static>>,
+    pub(crate) changes: Vec<AuditedChange<'static>>,
     /// The time at which the search stopped, in Unix milliseconds, if it reached a limit.
     pub(crate) horizon_ms: Option<u64>,
 }
@@ -69,7 +69,7 @@ pub(super) fn last_position(directory: &Path) -> io::Result<ChangePosition> {
 fn scan_back(
     directory: &Path,
     until_ms: u64,
-    mut visit: impl FnMut(ConfigChange<'static>) -> ControlFlow<()>,
+    mut visit: impl FnMut(AuditedChange<'static>) -> ControlFlow<()>,
 ) -> io::Result<()> {
     for (_, path) in reader::list_if_exists(directory)?.into_iter().rev() {
         let mut file = match File::open(path) {
@@ -108,7 +108,7 @@ fn read_block(
     file: &mut BufReader<File>,
     block: u64,
     enough: usize,
-) -> io::Result<Vec<ConfigChange<'static>>> {
+) -> io::Result<Vec<AuditedChange<'static>>> {
     let start = block * BLOCK_BYTES;
     let mut offset = file.seek(SeekFrom::Start(start.saturating_sub(1)))?;
     if block > 0 {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, interval};
 
 use crate::audit::chain::ChainCheck;
 use crate::audit::changes::search::{self, FoundChanges};
-use crate::audit::changes::{self, ChangePosition, ConfigChange};
+use crate::audit::changes::{self, AuditedChange, ChangePosition};
 use crate::audit::paging::{AuditPaging, MAX_RECORDS, ScanBudget};
 use crate::audit::{AuditEvent, AuditFilter, AuditLog, AuditRecord, FileChain, reader, replicated};
 use crate::auth::Resource as _;
@@ -181,7 +181,7 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
     for entry in entries.filter(|entry| entry.time.0 <= until_ms) {
         // Filter on everything but the user first, because the author is known only after the entry
         // is read from disk.
-        if !filter.matches_ignoring_user(&ConfigChange::without_author(entry).to_record()) {
+        if !filter.matches_ignoring_user(&AuditedChange::without_author(entry).to_record()) {
             continue;
         }
         if !budget.spend(entry.time.0, 1, entry.bytes()) {
@@ -197,7 +197,7 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
                 continue;
             }
         };
-        let change = ConfigChange::from(ChangeSummary::from(&*history));
+        let change = AuditedChange::from(ChangeSummary::from(&*history));
         let record = change.to_record();
         if filter.matches(&record) {
             found.changes.insert(change.position(), record);

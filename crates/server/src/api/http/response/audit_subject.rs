@@ -17,7 +17,7 @@ use crate::domain::rollout;
 
 /// The parameters that describe a request. No others are recorded, because they may hold config
 /// content, passwords or tokens.
-const NAMES: [&str; 30] = [
+const NAMES: [&str; 31] = [
     "namespaceId",
     "customNamespaceId",
     "namespace",
@@ -35,6 +35,7 @@ const NAMES: [&str; 30] = [
     "ip",
     "port",
     "weight",
+    "protectThreshold",
     "enabled",
     "healthy",
     "valid",

@@ -23,7 +23,7 @@ pub(crate) struct ServiceUpdateFlags {
     /// turns protection off
     #[arg(long, alias = "protection-threshold", value_name = "FRACTION", group = "change")]
     #[arg(allow_negative_numbers = true, value_parser = parse_threshold)]
-    protect_threshold: Option<f32>,
+    protect_threshold: Option<f64>,
     /// Health checker of persistent instances, such as '{"type":"HTTP","path":"/health","timeoutMs":2000}'.
     /// Without a type, only the given fields change
     #[arg(long, alias = "health-check", value_name = "JSON", group = "change")]
@@ -33,8 +33,8 @@ pub(crate) struct ServiceUpdateFlags {
     cluster: Option<String>,
 }
 
-fn parse_threshold(text: &str) -> Result<f32, &'static str> {
-    let threshold = text.parse().ok().filter(|it: &f32| it.is_finite() && *it <= 1.0);
+fn parse_threshold(text: &str) -> Result<f64, &'static str> {
+    let threshold = text.parse().ok().filter(|it: &f64| it.is_finite() && *it <= 1.0);
     threshold.ok_or("expected a number from 0 to 1, or -1")
 }
 

@@ -70,3 +70,32 @@ async fn peer_port_follows_mode_changes_and_restarts() {
     cluster.wait_ready().await;
     assert_eq!(cluster.client(at).read(&key).await.as_deref(), Some("x"));
 }
+
+#[tokio::test]
+async fn members_that_lost_their_secret_replicate_but_admit_no_node() {
+    let home = tempfile::tempdir().unwrap();
+    let options = Options::default().long_write_deadline();
+    let secured = options.clone().with("--cluster-secret-file", secret_file(&home, "shared"));
+    let mut cluster = Cluster::start_with(2, &secured).await;
+    admin_ok(&cluster, &["user", "add", "nacos", "--admin", "--generate"]).await;
+    admin_ok(&cluster, &["auth", "enforce", "--force"]).await;
+    for node in [0, 1] {
+        cluster.node(node).stop().await;
+        cluster.node(node).remove_flag("--cluster-secret-file");
+    }
+    cluster.start_all();
+    cluster.wait_ready().await;
+    admin_ok(&cluster, &["namespace", "add", "replicated"]).await;
+
+    let advice = "accepts no new members without a cluster secret";
+    let at = cluster.add_node(&options);
+    cluster.node(at).start();
+    wait_until("the advice in the new node's log", READY_TIMEOUT, async || {
+        cluster.nodes()[at].log().contains(advice).then_some(())
+    })
+    .await;
+    let peer = cluster.nodes()[at].peer();
+    let error = admin_command(&cluster, &["cluster", "add", &peer]).await.expect_failure();
+    assert!(error.contains(advice), "{error}");
+    assert_eq!(member_count(&cluster).await, 2);
+}

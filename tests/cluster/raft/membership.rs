@@ -168,6 +168,8 @@ async fn cli_replaces_voter_unless_it_is_the_only_one() {
     let [first, learner, second] = [0, 1, 2].map(|at| cluster.nodes()[at].peer());
     cluster_command(cluster.client(0), &["add", &learner, "--learner"]).await.expect_success();
     cluster.nodes()[1].wait_ready().await;
+    let error = cluster_command(cluster.client(0), &["add", &learner]).await.expect_failure();
+    assert!(error.contains("was added with --learner, so it stays a learner"), "{error}");
     let error =
         cluster_command(cluster.client(0), &["replace", &first, &learner]).await.expect_failure();
     assert!(error.contains("is the only voter and cannot be replaced"), "{error}");

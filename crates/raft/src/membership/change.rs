@@ -155,12 +155,14 @@ impl MembershipChanger {
         }
     }
 
-    /// Returns the outcome of adding a node while this one accepts no peers.
+    /// Returns the outcome of adding a node while the cluster accepts none.
     fn outcome_if_closed(&self) -> Option<ChangeOutcome> {
-        Some(match self.gate.check().err()? {
+        Some(match self.gate.check_admission().err()? {
             // The request is retried.
             PeersClosed::ModeUnknown => ChangeOutcome::NotLeader,
-            reason @ PeersClosed::SecretRequired => ChangeOutcome::Rejected(reason.to_string()),
+            reason @ (PeersClosed::SecretRequired | PeersClosed::SecretRequiredToGrow) => {
+                ChangeOutcome::Rejected(reason.to_string())
+            }
         })
     }
 
@@ -192,8 +194,22 @@ impl MembershipChanger {
         if let Some(reason) = join_rejection(active_key.as_ref(), &reply.key_report) {
             return ChangeOutcome::Rejected(reason);
         }
+        if !stays_learner && self.is_permanent_learner(reply.node_id) {
+            let id = format_id(reply.node_id);
+            return ChangeOutcome::Rejected(format!(
+                "node {id} was added with --learner, so it stays a learner: to make it a voter, use \
+                 it in `quorate cluster replace`, or run `quorate cluster remove {id}` and add it \
+                 again with an empty data directory"
+            ));
+        }
         let member = Member { stays_learner, ..member_from_wire(reply.member) };
         self.add_learner(reply.node_id, member).await
+    }
+
+    fn is_permanent_learner(&self, id: NodeId) -> bool {
+        let members = self.peers.stored_membership();
+        let is_voter = members.membership().voter_ids().any(|voter| voter == id);
+        !is_voter && members.membership().get_node(&id).is_some_and(|it| it.stays_learner)
     }
 
     async fn add_learner(&self, id: NodeId, member: Member) -> ChangeOutcome {

@@ -36,6 +36,11 @@ pub(crate) enum PeersClosed {
          restart it with cluster_secret_file, and give the other nodes the same secret"
     )]
     SecretRequired,
+    #[error(
+        "a cluster that enforces access control accepts no new members without a cluster secret: \
+         restart all nodes with the same cluster_secret_file"
+    )]
+    SecretRequiredToGrow,
 }
 
 impl From<PeersClosed> for tonic::Status {
@@ -43,7 +48,9 @@ impl From<PeersClosed> for tonic::Status {
         match reason {
             PeersClosed::ModeUnknown => Self::unavailable(reason.to_string()),
             // Callers would report `Unauthenticated` as a mismatch of two secrets.
-            PeersClosed::SecretRequired => Self::permission_denied(reason.to_string()),
+            PeersClosed::SecretRequired | PeersClosed::SecretRequiredToGrow => {
+                Self::permission_denied(reason.to_string())
+            }
         }
     }
 }
@@ -96,6 +103,17 @@ impl PeerGate {
             AuthEnforcement::Off if is_replayed => Ok(()),
             AuthEnforcement::Off | AuthEnforcement::Pending => Err(PeersClosed::ModeUnknown),
         }
+    }
+
+    /// Checks that the cluster currently accepts new members. Several members can enforce access
+    /// control without a secret if they were restarted without it. They keep replicating.
+    pub(crate) fn check_admission(&self) -> Result<(), PeersClosed> {
+        self.check()?;
+        let enforcement = (self.read_enforcement)(&self.replica.store, self.was_created_with_auth);
+        if self.peers.local.credentials.secrets.is_empty() && enforcement == AuthEnforcement::On {
+            return Err(PeersClosed::SecretRequiredToGrow);
+        }
+        Ok(())
     }
 
     /// Returns whether this node is the only member, or may be before Raft has a membership.

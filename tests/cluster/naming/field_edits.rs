@@ -273,6 +273,21 @@ async fn edit_that_restores_the_registration_pins_nothing() {
 }
 
 #[tokio::test]
+async fn going_online_keeps_only_a_weight_that_an_operator_chose() {
+    let it = EditedService::start().await;
+    let [offline, online] = [false, true].map(|is_enabled| json!({"isEnabled": is_enabled}));
+    for (chosen, expected) in [(json!({}), 8.0), (json!({"weight": 5}), 5.0)] {
+        it.register("&weight=5").await;
+        it.edit_instance(offline.clone()).await;
+        it.edit_instance(chosen).await;
+        it.register("&weight=7").await;
+        it.edit_instance(online.clone()).await;
+        it.register("&weight=8").await;
+        assert_eq!(it.served().await["weight"], expected);
+    }
+}
+
+#[tokio::test]
 async fn each_field_of_an_instance_changes_alone() {
     let it = EditedService::start().await;
     let mut expected = it.instance().await;

@@ -143,11 +143,21 @@ pub(crate) struct InstanceOverride {
     /// that had registered as disabled, and in the records of release 0.4, which ignores this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) yields: bool,
+    /// Whether no operator chose the weight, which a native edit copied from the registration. Only
+    /// [`Self::is_redundant_for`] reads this field, so release 0.8.0 can ignore or drop it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_copied_weight: bool,
 }
 
 impl Default for InstanceOverride {
     fn default() -> Self {
-        Self { enabled: true, weight: 1.0, metadata: Metadata::default(), yields: false }
+        Self {
+            enabled: true,
+            weight: 1.0,
+            metadata: Metadata::default(),
+            yields: false,
+            has_copied_weight: false,
+        }
     }
 }
 
@@ -170,16 +180,21 @@ impl InstanceOverride {
         self.enabled && (is_self_enabled || !self.yields)
     }
 
-    /// Returns whether the override changes nothing about a registration, and yields to the next one's
-    /// enabled state.
+    /// Returns whether the override has no operator's change to a registration, and yields to the next
+    /// one's enabled state.
     pub(crate) fn is_redundant_for(&self, registered: &Instance) -> bool {
         self.enabled
             && self.yields
-            && self.weight == registered.weight
+            && (self.has_copied_weight || self.weight == registered.weight)
             && self
                 .metadata
                 .iter()
                 .all(|(name, value)| registered.metadata.get(name) == Some(value))
+    }
+
+    /// Returns the override with a weight and metadata that an operator chose.
+    pub(crate) fn with_values(self, weight: f64, metadata: Metadata) -> Self {
+        Self { weight, metadata, has_copied_weight: false, ..self }
     }
 
     /// Returns an override that leaves the instance's own values unchanged.

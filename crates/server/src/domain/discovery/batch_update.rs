@@ -44,6 +44,7 @@ impl InstanceUpdate {
         let put: Metadata = self.put.iter().filter(is_change).collect();
         InstanceOverride {
             weight: self.weight.unwrap_or(before.weight),
+            has_copied_weight: before.has_copied_weight && self.weight.is_none(),
             metadata: before.metadata.with(&put).without(&self.removed),
             ..*before
         }
@@ -100,6 +101,7 @@ pub(crate) async fn change(
             // A new override leaves the enabled state to the application.
             let initial = InstanceOverride {
                 weight: first.weight,
+                has_copied_weight: change.weight.is_none(),
                 yields: true,
                 ..InstanceOverride::default()
             };
@@ -136,6 +138,7 @@ mod tests {
             weight: 5.0,
             metadata: metadata(&[("a", "1"), ("b", "2")]),
             yields: true,
+            has_copied_weight: false,
         };
         assert_eq!(InstanceUpdate::default().apply_to(&before, &[]), before);
         let change = InstanceUpdate {

@@ -462,13 +462,12 @@ pub(crate) async fn update(
         );
         return Err(NamingError::new(NamingCode::Instance, text));
     }
-    let Instance { enabled, weight, metadata, .. } = instance;
+    let Instance { enabled, weight, metadata, .. } = instance.clone();
     let address = InstanceLocation::from(instance);
-    let replacement =
-        |before| InstanceOverride { weight: *weight, metadata: metadata.clone(), ..before };
+    let replacement = |before: InstanceOverride| before.with_values(weight, metadata.clone());
     let current = find(node, key, address).map(|(_, it)| InstanceOverride::neutral_for(&it));
     let initial = current.unwrap_or_default();
-    update_override(node, key, address, &initial, Some(*enabled), deadline, replacement).await
+    update_override(node, key, address, &initial, Some(enabled), deadline, replacement).await
 }
 
 /// Returns the keys and modification revisions of a service's overrides that have no instance.

@@ -159,6 +159,7 @@ pub(super) async fn patch(request: &NamingRequest) -> Result<Response, ApiError>
     let default_override = InstanceOverride::neutral_for(&instances::find(node, &key, address)?.1);
     let change = |before: InstanceOverride| InstanceOverride {
         weight: weight.unwrap_or(before.weight),
+        has_copied_weight: before.has_copied_weight && weight.is_none(),
         metadata: metadata.clone().unwrap_or(before.metadata),
         ..before
     };

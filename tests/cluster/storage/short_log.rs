@@ -69,6 +69,21 @@ async fn refusal_changes_no_file_and_its_command_recovers_store() {
 }
 
 #[tokio::test]
+async fn refusal_without_log_names_command_that_recovers_store() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
+    let data = cluster.nodes()[0].data_dir();
+    let key = Key::new("kept");
+    cluster.client(0).publish(&key, "new").await.acknowledged();
+    cluster.node(0).stop().await;
+    fs::remove_dir_all(data.join("raft")).unwrap();
+    let error = failed_start(&mut cluster).await;
+    let (_, advice) = error.split_once("For this node, the recovery command is").expect(&error);
+    run_suggested_command(advice, &data).await;
+    start(&mut cluster).await;
+    assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("new"));
+}
+
+#[tokio::test]
 async fn command_recovers_encrypted_store() {
     let home = tempfile::tempdir().unwrap();
     let keys = home.path().join("Dana's $(keys)");

@@ -188,11 +188,15 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
 }
 
-/// Adds the command that recovers the state of a store that is ahead of the log.
+/// Adds this node's complete recovery command to an error that calls for one.
 fn explain_start_error(error: StartError, settings: &Settings) -> anyhow::Error {
-    if !matches!(error, StartError::LogBehindStore { .. }) {
-        return error.into();
-    }
+    let introduction = match error {
+        StartError::LogBehindStore { .. } => "; to continue with the store's data, run",
+        StartError::Unrepairable(_) | StartError::DataLost { .. } => {
+            ". For this node, the recovery command is"
+        }
+        _ => return error.into(),
+    };
     // The operator may have another working directory.
     let option = |flag, path: &Path| {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -201,7 +205,7 @@ fn explain_start_error(error: StartError, settings: &Settings) -> anyhow::Error 
     let data_dir = option("--data-dir", &settings.data_dir);
     let key_file = settings.key_file.as_ref().map(|it| option("--encryption-key-file", &it.path));
     anyhow::anyhow!(
-        "{error}; to continue with the store's data, run `quorate cluster recover{data_dir}{}`",
+        "{error}{introduction} `quorate cluster recover{data_dir}{}`",
         key_file.unwrap_or_default()
     )
 }

@@ -227,8 +227,16 @@ impl InstanceWait {
 
     fn update<T>(&self, change: impl FnOnce(&mut WaitState) -> T) -> T {
         let mut state = self.state.lock();
+        let was_receiving = state.is_receiving();
         let result = change(&mut state);
         state.update_status();
+        match (was_receiving, state.is_receiving()) {
+            (false, true) => {
+                tracing::info!("withholding instance lists during a transfer from peers")
+            }
+            (true, false) => tracing::info!("instance transfer from peers ended"),
+            (false, false) | (true, true) => {}
+        }
         self.status.send_if_modified(|it| std::mem::replace(it, state.status) != state.status);
         result
     }

@@ -230,7 +230,6 @@ impl Settings {
         let trusted_proxies = reader.value_or_default("trusted_proxies", networks);
         let client_address_header =
             reader.value_or_default("client_address_header", ProxyHeader::parse);
-        let allowed_hosts = reader.value_or_default("allowed_hosts", host_names);
         let probe_networks = reader.value("probe_networks", networks).unwrap_or_default();
         let outbound_networks = reader.value("outbound_networks", networks).unwrap_or_default();
         let tls = reader.tls();
@@ -287,7 +286,7 @@ impl Settings {
             http_idle_timeout,
             trusted_proxies,
             client_address_header,
-            allowed_hosts,
+            allowed_hosts: reader.value_or_default("allowed_hosts", host_names),
             probe_networks,
             outbound_networks,
             tls,

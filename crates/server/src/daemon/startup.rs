@@ -190,12 +190,12 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
 
 /// Adds this node's complete recovery command to an error that calls for one.
 fn explain_start_error(error: StartError, settings: &Settings) -> anyhow::Error {
-    let introduction = match error {
-        StartError::LogBehindStore { .. } => "; to continue with the store's data, run",
-        StartError::Unrepairable(_) | StartError::DataLost { .. } => {
-            ". For this node, the recovery command is"
-        }
-        _ => return error.into(),
+    let introduction = if matches!(error, StartError::LogBehindStore { .. }) {
+        "; to continue with the store's data, run"
+    } else if matches!(error, StartError::Unrepairable(_) | StartError::DataLost { .. }) {
+        ". For this node, the recovery command is"
+    } else {
+        return error.into();
     };
     // The operator may have another working directory.
     let option = |flag, path: &Path| {

@@ -244,7 +244,7 @@ impl Folder<'_> {
             Some(top) if !listing.is_flat() && self.namespace != Some(top.as_str()) => bail!(
                 "{top}/ is either a namespace or a directory of GROUP/DATA-ID files: pass \
                  {}, or compress only the contents of the directory",
-                shell::option("--namespace", &top)
+                shell::option("--namespace", top)
             ),
             Some(_) | None => self.read_listing(&listing, UnmanagedConfigs::default()),
         }

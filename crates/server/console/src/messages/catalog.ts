@@ -2,7 +2,6 @@
 
 import { ACCESS } from "./access.ts";
 import { AI_REGISTRY } from "./ai_registry.ts";
-import { AUDIT_ACTIONS } from "./audit_actions.ts";
 import { CLIENTS } from "./clients.ts";
 import { CLUSTER } from "./cluster.ts";
 import { COMMON } from "./common.ts";
@@ -29,7 +28,6 @@ import { USAGE } from "./usage.ts";
 const MESSAGES = {
   ...ACCESS,
   ...AI_REGISTRY,
-  ...AUDIT_ACTIONS,
   ...CLIENTS,
   ...CLUSTER,
   ...COMMON,

@@ -15,17 +15,15 @@ import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { displayName } from "../../display_name.ts";
 import { useQuery } from "../../hooks/query.ts";
-import { formatDateTime, t, translateServerText } from "../../i18n.ts";
+import { formatDateTime, t } from "../../i18n.ts";
 import { queryParam } from "../../router.ts";
+import { actionName } from "./audit_actions.ts";
 import { VerifyAuditDialog } from "./verify_audit.tsx";
 
 const RANGES = ["1h", "24h", "7d", "30d", "365d"] as const;
 const DEFAULT_RANGE = "24h";
 const COLUMNS = ["auditTime", "auditUser", "auditAction", "resource", "auditOutcome", "auditSource"] as const;
 const TONES = { done: "good", refused: "bad", observed: "warn", failed: "bad", unfinished: "warn" } as const;
-
-const actionName = (action: string): string =>
-  translateServerText(action, `auditAction_${action.replace(/[ -]/g, "_")}`);
 
 function renderRow(record: AuditRecord, index: number): JSX.Element {
   const { timeMs, user, credential, address, client } = record;

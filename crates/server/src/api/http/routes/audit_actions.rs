@@ -133,12 +133,12 @@ mod tests {
 
     #[test]
     fn every_audited_route_has_action_that_console_translates() {
-        let messages = include_str!("../../../../console/src/messages/audit_actions.ts");
+        let messages = include_str!("../../../../console/src/pages/operations/audit_actions.ts");
         let mut count = 0;
         for route in routes().filter(|route| route.is_audited()) {
             let action = route.audit_action();
             let (action, _) = action.unwrap_or_else(|| panic!("{} {}", route.method, route.path));
-            let key = format!("auditAction_{}: [\"{action}\"", action.replace([' ', '-'], "_"));
+            let key = format!("[\"{action}\", ");
             assert!(messages.contains(&key), "{key}");
             count += 1;
         }

@@ -121,3 +121,25 @@ fn parse_headers(request_head: &str) -> RawResponse {
         late: Duration::ZERO,
     }
 }
+
+pub(super) async fn get(address: SocketAddr, path: &str) -> RawResponse {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    exchange_bytes(address, request.as_bytes()).await
+}
+
+/// Sends a body, which is a form unless `headers` has a content type.
+pub(super) async fn send(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> RawResponse {
+    let length = body.len();
+    let is_form = !headers.contains("Content-Type");
+    let form = if is_form { "Content-Type: application/x-www-form-urlencoded\r\n" } else { "" };
+    let request = format!(
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{form}{headers}Content-Length: {length}\r\n\r\n{body}"
+    );
+    exchange_bytes(address, request.as_bytes()).await
+}

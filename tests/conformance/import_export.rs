@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use zip::write::SimpleFileOptions;
 use zip::{ZipArchive, ZipWriter};
 
-use super::exchange::exchange_bytes;
+use super::exchange::{exchange_bytes, get, send};
 use super::harness::{Client, Cluster, Key, Options};
 use super::vector::RawResponse;
 
@@ -58,31 +58,10 @@ async fn upload(address: SocketAddr, path: &str, file: Option<&[u8]>) -> RawResp
     exchange_bytes(address, &request).await
 }
 
-async fn get(address: SocketAddr, path: &str) -> RawResponse {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    exchange_bytes(address, request.as_bytes()).await
-}
-
 fn body(response: &RawResponse) -> Value {
     serde_json::from_slice(&response.body).unwrap_or_else(|error| {
         panic!("{error}: {} {}", response.status, String::from_utf8_lossy(&response.body))
     })
-}
-
-async fn send(
-    address: SocketAddr,
-    method: &str,
-    path: &str,
-    headers: &str,
-    body: &str,
-) -> RawResponse {
-    let length = body.len();
-    let is_form = !headers.contains("Content-Type");
-    let form = if is_form { "Content-Type: application/x-www-form-urlencoded\r\n" } else { "" };
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{form}{headers}Content-Length: {length}\r\n\r\n{body}"
-    );
-    exchange_bytes(address, request.as_bytes()).await
 }
 
 async fn publish(client: &Client, data_id: &str, content: &str) {

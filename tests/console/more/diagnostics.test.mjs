@@ -26,7 +26,7 @@ test("syntax errors are explained in Chinese", async (t) => {
   for (const [id, content, explanation] of [
     ["a.yaml", "a: 1\n  b: 2", "此处不能使用冒号"],
     ["a.yaml", "a:\n\tb: 1", "请使用空格缩进"],
-    ["a.yaml", "a: 1\na: 2", "键 `a` 重复"],
+    ["a.yaml", "a: 1\na: 2", "键重复"],
     ["a.yaml", "a: @version@", "请给值加上引号"],
     ["a.json", '{"a":1,}', "多余的逗号"],
     ["a.json", "[1 2]", "此处应为 `,` 或 `]`"],

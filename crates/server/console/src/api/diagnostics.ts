@@ -10,8 +10,7 @@ interface MessagePattern {
 }
 
 const SYNTAX_ERRORS: readonly MessagePattern[] = [
-  { key: "syntaxDuplicateNamedKey", pattern: /^duplicate mapping key (?<key>`.*`)/s },
-  { key: "syntaxDuplicateKey", pattern: /^duplicate key/ },
+  { key: "syntaxDuplicateKey", pattern: /^duplicate (mapping )?key/ },
   { key: "syntaxUnclosed", pattern: /^unclosed (bracket|table|array|inline table)/ },
   {
     key: "syntaxUnclosedQuote",

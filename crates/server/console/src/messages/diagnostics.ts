@@ -119,7 +119,6 @@ export const DIAGNOSTICS = {
   syntaxIndentation: ["expected a key or list item; check the indentation", "此处应为键或列表项，请检查缩进"],
   syntaxTab: ["indent with spaces, not tabs", "请使用空格缩进，不能使用制表符"],
   syntaxDuplicateKey: ["duplicate key", "键重复"],
-  syntaxDuplicateNamedKey: ["duplicate key {key}", "键 {key} 重复"],
   syntaxAlias: [
     "invalid anchor or alias; quote values that start with * or &",
     "锚点或别名无效，以 * 或 & 开头的值需要加上引号",

@@ -37,7 +37,8 @@ test("every way to leave the policy editor asks first", async () => {
     await leave();
     await submit(question(page), "Cancel");
     assert.ok(page.url().endsWith("/console/policy"), page.url());
-    assert.equal(await page.getByRole("row", { name: /^Rule / }).count(), 4);
+    // The first policy's four rules, and the added one.
+    assert.equal(await page.getByRole("row", { name: /^Rule / }).count(), 5);
   }
   assert.equal(await switcher.inputValue(), "public");
   const mayUnload = () => page.evaluate(() => dispatchEvent(new Event("beforeunload", { cancelable: true })));

@@ -70,12 +70,18 @@ async fn connection_limit_reserves_descriptors_for_log() {
     // Open this client's connection before the limit is reached.
     node.client().publish(&Key::new("k"), "1").await.acknowledged();
     let mut open = Vec::new();
-    for to in [node.client().address(), node.grpc(), node.peer_address()] {
+    for to in [node.client().address(), node.grpc()] {
         open.extend(connect(to, FD_LIMIT / 2).await);
     }
     // A new connection replaces one of the idle ones, after the node has accepted all of them.
     let late = Client::new(node.client().address());
     assert_eq!(late.read(&Key::new("k")).await.as_deref(), Some("1"));
+    // Peers come last. They may take free client slots, which would keep the clients below their limit.
+    open.extend(connect(node.peer_address(), FD_LIMIT / 2).await);
+    wait_until("the limit of the peer port", READY_TIMEOUT, async || {
+        node.log().contains("rejecting peer connections").then_some(())
+    })
+    .await;
     let used = open_files(node);
     assert!((FD_LIMIT / 2..FD_LIMIT - FD_LIMIT / 8).contains(&used), "{used} files are open");
 

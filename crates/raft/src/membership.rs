@@ -37,4 +37,6 @@ pub(crate) mod voter_health;
 
 pub use self::change_request::{MembershipChange, MembershipError};
 pub use self::feature_level::{UpgradeError, UpgradeStatus};
-pub use crate::node::version::{FEATURE_LEVEL, RELEASE};
+pub use crate::node::version::{
+    FEATURE_LEVEL, OLDEST_SUPPORTED_RELEASE, RELEASE, is_supported_release,
+};

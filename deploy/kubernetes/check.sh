@@ -106,7 +106,7 @@ lacks() { ! grep -q -e "$1" "$scratch/$2.yaml" || { echo "$2.yaml contains $1"; 
 for helm in "$helm3" "$helm4"; do
   version=$("$helm" version --short)
   check "chart: lint, Helm $version" "$helm" lint --strict chart "${CLUSTER[@]}" "${SECRET[@]}"
-  check "chart: managed clusters and the values of chart 0.4.0, Helm $version" \
+  check "chart: managed clusters and the values of the released chart, Helm $version" \
     env HELM="$helm" "$python" ../../tests/kubernetes/rendering.py
 done
 check 'chart: default rendering' renders default "${SECRET[@]}"
@@ -114,18 +114,18 @@ check 'chart: default rendering = plain manifests' manifests_match "$scratch/def
 check 'chart: with network policy' renders policy "${SECRET[@]}" --set networkPolicy.enabled=true
 check 'chart: with network policy = both plain files' \
   manifests_match "$scratch/policy.yaml" quorate.yaml network-policy.yaml
-reused_values() {
-  render reused "${SECRET[@]}" --set upgrade=null,restore=null,encryption=null,tls=null,backup=null,ingress=null,mcpRegistry=null,podMonitor=null,prometheusRule=null &&
-    diff "$scratch/reused.yaml" "$scratch/default.yaml"
+null_sections() {
+  render nulls "${SECRET[@]}" --set upgrade=null,restore=null,encryption=null,tls=null,backup=null,ingress=null,mcpRegistry=null,podMonitor=null,prometheusRule=null &&
+    diff "$scratch/nulls.yaml" "$scratch/default.yaml"
 }
-check 'chart: the values of chart 0.2 give the default rendering' reused_values
+check 'chart: sections that are set to null give the default rendering' null_sections
 difference() {
   render five "${SECRET[@]}" --set replicas=5 &&
     rejected 'StatefulSet/quorate spec.replicas' manifests_match "$scratch/five.yaml" quorate.yaml
 }
 check 'chart: the comparison finds a difference' difference
 
-check 'chart: every value of chart 0.4.0 set' renders all --values ../../tests/kubernetes/values-0.4.0.yaml
+check 'chart: the values of the released chart' renders all --values ../../tests/kubernetes/values-0.8.0.yaml
 check 'chart: integers are rendered as integers' contains '^    max_held_polls = 200000$' all
 check 'chart: three initial members with five replicas' \
   contains 'value: quorate-0.quorate-peers:7848,quorate-1.quorate-peers:7848,quorate-2.quorate-peers:7848$' all

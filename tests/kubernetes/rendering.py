@@ -1,11 +1,10 @@
 """Tests the rendered chart without a cluster. deploy/kubernetes/check.sh sets HELM to each Helm binary.
 
-chart-0.4.0.tgz is the released chart, so that these tests need no Git history:
+chart-0.8.0.tgz is the released chart, so that these tests need no Git history:
 
-    git archive --format=tar.gz --prefix=quorate/ be1b0552:deploy/kubernetes/chart
+    git archive --format=tar.gz --prefix=quorate/ 117ca3a3:deploy/kubernetes/chart
 """
 
-import base64
 import json
 import os
 import shutil
@@ -20,12 +19,12 @@ import yaml
 
 HERE = Path(__file__).resolve().parent
 CHART = HERE.parents[1] / "deploy/kubernetes/chart"
-RELEASED = HERE / "chart-0.4.0.tgz"
+RELEASED = HERE / "chart-0.8.0.tgz"
 SECRET: dict[str, Any] = {"clusterSecret": {"existingSecret": "quorate-cluster"}}
 RESTORE: dict[str, Any] = {"restore": {"survivor": "quorate-1", "clusterId": "00000000000000ab"}}
 EXISTING_VALUES: list[dict[str, Any]] = [
     SECRET,
-    yaml.safe_load((HERE / "values-0.4.0.yaml").read_text()),
+    yaml.safe_load((HERE / "values-0.8.0.yaml").read_text()),
     SECRET | RESTORE | {"service": {"type": "NodePort"}, "backup": {"existingClaim": "shared"}},
     SECRET | {"replicas": 0, "nameOverride": "config", "podDisruptionBudget": {"enabled": False}},
     SECRET
@@ -63,25 +62,12 @@ def containers(pod: Any) -> list[Any]:
 
 
 def without_intended_changes(resources: dict[str, Any]) -> dict[str, Any]:
-    """Removes what may differ from 0.4.0: the version labels, `appProtocol` and the alert rules."""
+    """Removes what may differ from the released chart: the version labels and the alert rules."""
     for resource in resources.values():
         for label in ("helm.sh/chart", "app.kubernetes.io/version"):
             resource["metadata"]["labels"].pop(label, None)
-        if resource["kind"] == "Service":
-            for port in resource["spec"]["ports"]:
-                port.pop("appProtocol", None)
         if resource["kind"] == "PrometheusRule":
             del resource["spec"]
-    return resources
-
-
-def with_secret_fixes(resources: dict[str, Any]) -> dict[str, Any]:
-    """Applies the intended changes to a rendering of 0.4.0 that has its own Secret and no rotation in progress."""
-    if secret := resources.get("Secret/quorate-cluster"):
-        secret["data"] = {key: base64.b64encode(it.encode()).decode() for key, it in secret.pop("stringData").items()}
-        volumes = resources["StatefulSet/quorate"]["spec"]["template"]["spec"]["volumes"]
-        [optional] = [it["secret"] for it in volumes if it["name"] == "optional-secrets"]
-        optional["items"].remove({"key": "other-cluster-secret", "path": "other-cluster-secret"})
     return resources
 
 
@@ -106,7 +92,7 @@ class Rendering(unittest.TestCase):
         reused = shutil.copytree(CHART, self.scratch / "reused")
         (reused / "values.yaml").write_text(helm("show", "values", RELEASED))
         for values in EXISTING_VALUES:
-            expected = with_secret_fixes(without_intended_changes(render(values, RELEASED)))
+            expected = without_intended_changes(render(values, RELEASED))
             for chart in (CHART, reused):
                 with self.subTest(chart=chart.name, values=values):
                     self.assertEqual(without_intended_changes(render(values, chart)), expected)

@@ -1,5 +1,6 @@
-{{/* Defaults of the values that chart 0.2 lacks. `helm upgrade --reuse-values` does not read values.yaml. */}}
-{{- define "quorate.newerDefaults" -}}
+{{/* Defaults of the optional sections. A section is missing after `--set restore=null`, and can be after
+`helm upgrade --reuse-values`, which does not read values.yaml. */}}
+{{- define "quorate.sectionDefaults" -}}
 upgrade: {automatic: true, timeoutSeconds: 1800, minReadySeconds: 30}
 tls: {existingSecret: "", required: true, caKey: ca.crt}
 ingress: {enabled: false}
@@ -13,7 +14,7 @@ prometheusRule: {enabled: false}
 
 {{/* Adds the missing ones to .Values. `merge` would also overwrite false and "". */}}
 {{- define "quorate.addDefaults" -}}
-{{- range $section, $defaults := include "quorate.newerDefaults" . | fromYaml -}}
+{{- range $section, $defaults := include "quorate.sectionDefaults" . | fromYaml -}}
 {{- $values := get $.Values $section | default dict -}}
 {{- range $key, $value := $defaults -}}
 {{- if not (hasKey $values $key) }}{{ $_ := set $values $key $value }}{{ end -}}

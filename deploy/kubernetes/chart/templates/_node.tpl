@@ -53,7 +53,6 @@
 - name: QUORATE_AUTO_REPLACE
   value: "true"
 {{- if .Values.upgrade.holdFeatureLevel }}
-# An older image ignores an unknown variable, but rejects an unknown key in the settings file.
 - name: QUORATE_HOLD_FEATURE_LEVEL
   value: "true"
 {{- end }}

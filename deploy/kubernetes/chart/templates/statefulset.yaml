@@ -151,7 +151,7 @@ spec:
             optional: true
             items:
               - {key: first-password, path: first-password}
-              {{- /* Chart 0.5.0 left the old secret under this key, and Helm cannot remove it. */}}
+              {{- /* A Secret that chart 0.5.0 or earlier wrote can hold a retired secret under this key, and Helm cannot remove it. */}}
               {{- if or .Values.clusterSecret.existingSecret .Values.clusterSecret.other }}
               - {key: other-cluster-secret, path: other-cluster-secret}
               {{- end }}

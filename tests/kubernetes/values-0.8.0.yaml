@@ -1,4 +1,5 @@
-# A values file for chart 0.4.0 that sets every section.
+# A values file for chart 0.8.0. It sets every section but the monitoring resources, which have no schema in
+# the Kubernetes API.
 image: {name: example.invalid/quorate, tag: "1.2", pullPolicy: Always, pullSecrets: [{name: pull}]}
 replicas: 5
 clusterSecret: {value: "0123456789abcdef"}
@@ -22,3 +23,10 @@ restore: {from: "s3://backups/quorate", before: "2026-03-01 14:30 +08:00", clust
 extraVolumes: [{name: ldap, secret: {secretName: ldap}}]
 extraVolumeMounts: [{name: ldap, mountPath: /run/secrets/ldap}]
 ingress: {enabled: true, host: "*.example.invalid", className: nginx, tlsSecret: console, annotations: {a: b}}
+podDisruptionBudget: {enabled: true}
+serviceAccountName: quorate
+extraEnv: [{name: NO_PROXY, value: .svc}]
+podLabels: {team: platform}
+podSecurityContext: {runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000}
+containerSecurityContext: {allowPrivilegeEscalation: false}
+affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: Exists}]}]}}}

@@ -27,7 +27,6 @@ mkdir -p "$work/$name"
 chmod 755 "$work/$name/quorate"
 chmod 644 "$work/quorate.debug"
 cp deploy/quorate.toml README.md CHANGELOG.md "$work/$name/"
-install -D -m 644 docs/changelog-archive.md "$work/$name/docs/changelog-archive.md"
 deploy/notices/install.sh "$work/$name"
 tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name.tar.gz" "$name"
 tar --owner=0 --group=0 --numeric-owner -C "$work" -czf "$out/$name-debug.tar.gz" quorate.debug \

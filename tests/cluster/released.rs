@@ -1,4 +1,5 @@
-//! Tests that the output and the stored data of earlier releases keep their names and types.
+//! Tests that this build keeps the recorded interfaces of the last release, and reads the stored data
+//! of every release.
 
 mod flags;
 mod output;

@@ -1,14 +1,14 @@
-//! Tests that the commands, flags, settings and environment variables of earlier releases still exist.
+//! Tests that the commands, flags, settings and environment variables of the last release exist.
 
 use std::collections::BTreeSet;
 
-use super::transcript::releases_with;
+use super::transcript::supported_releases;
 use crate::harness::quorate;
 
 #[tokio::test]
 async fn commands_keep_released_flags_and_variables() {
     let mut lines = BTreeSet::new();
-    for release in releases_with("flags.txt") {
+    for release in supported_releases() {
         let text = std::fs::read_to_string(release.join("flags.txt")).unwrap();
         assert!(text.contains("quorate serve: --"), "{text}");
         lines.extend(text.lines().map(str::to_owned));

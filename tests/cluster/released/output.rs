@@ -1,23 +1,44 @@
-//! Tests that the output of earlier releases stays compatible: `--json` fields, exit codes, events,
+//! Tests that the output of the last release stays compatible: `--json` fields, exit codes, events,
 //! audit records and metrics.
 
 use serde_json::Value;
 
-use super::replay::Replay;
-use super::transcript::{Match, difference, fixture, releases, releases_with};
-use crate::harness::{Cluster, GrpcClient, Options};
+use super::replay::{Binaries, Replay};
+use super::transcript::{Match, difference, fixture, supported_releases};
+use crate::harness::{Cluster, GrpcClient, Options, QUORATE};
+use crate::raft::upgrade::old_binary;
 
 #[tokio::test]
 async fn json_output_and_audit_records_keep_released_fields() {
-    for release in releases() {
+    for release in supported_releases() {
         Replay::new(&release).assert_matches("commands.txt", Match::Types).await;
     }
 }
 
 #[tokio::test]
 async fn operations_and_metrics_keep_released_names_and_types() {
-    for release in releases_with("operations.txt") {
+    for release in supported_releases() {
         Replay::new(&release).assert_matches("operations.txt", Match::Types).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "upgrade: needs the last release's binary"]
+async fn released_cli_works_with_this_server() {
+    replay_last_release(Binaries { cli: old_binary(), server: QUORATE.to_owned() }).await;
+}
+
+#[tokio::test]
+#[ignore = "upgrade: needs the last release's binary"]
+async fn cli_works_with_released_server() {
+    replay_last_release(Binaries { cli: QUORATE.to_owned(), server: old_binary() }).await;
+}
+
+async fn replay_last_release(binaries: Binaries) {
+    let release = supported_releases().pop().expect("a release");
+    for transcript in ["commands.txt", "operations.txt"] {
+        let mut replay = Replay::new(&release).with_binaries(binaries.clone());
+        replay.assert_matches(transcript, Match::Types).await;
     }
 }
 

@@ -22,9 +22,17 @@ use crate::harness::{
 /// The node that CLI commands contact by default.
 const SERVER: &str = "server";
 
+/// The paths of the programs that run the steps.
+#[derive(Clone)]
+pub(super) struct Binaries {
+    pub(super) cli: String,
+    pub(super) server: String,
+}
+
 /// The nodes, listeners and variables of a replay.
 pub(super) struct Replay {
     release: PathBuf,
+    binaries: Binaries,
     listeners: JoinSet<()>,
     /// The command of the last `SPAWN` step.
     spawned: Option<Child>,
@@ -45,6 +53,7 @@ impl Replay {
         ];
         Self {
             release: release.to_owned(),
+            binaries: Binaries { cli: QUORATE.to_owned(), server: QUORATE.to_owned() },
             listeners: JoinSet::new(),
             spawned: None,
             nodes: BTreeMap::new(),
@@ -56,15 +65,24 @@ impl Replay {
         }
     }
 
-    /// Adds a single-node cluster, and the variables with its addresses and data directory.
-    pub(super) fn add_node(&mut self, name: &str, cluster: Cluster) {
-        let node = &cluster.nodes()[0];
+    pub(super) fn with_binaries(self, binaries: Binaries) -> Self {
+        Self { binaries, ..self }
+    }
+
+    /// Adds a cluster, and selects its first node.
+    pub(super) fn add_cluster(&mut self, name: &str, cluster: Cluster) {
+        self.nodes.insert(name.to_owned(), cluster);
+        self.select_node(name, 0);
+    }
+
+    /// Sets the variables of cluster `name` to the addresses and data directory of one of its nodes.
+    pub(super) fn select_node(&mut self, name: &str, at: usize) {
+        let node = &self.nodes[name].nodes()[at];
         self.variables.extend([
             (name.to_owned(), format!("http://{}", node.client().address())),
             (format!("{name}_peer"), node.peer()),
             (format!("{name}_data"), node.data_dir().display().to_string()),
         ]);
-        self.nodes.insert(name.to_owned(), cluster);
     }
 
     /// Sets `token` and `token_id` if `output` contains a new API token.
@@ -131,6 +149,7 @@ impl Replay {
             Some(first) => first.prepare_second(&options),
             None => Cluster::prepare_standalone(&options).await,
         };
+        cluster.node(0).set_binary(&self.binaries.server);
         cluster.start_all();
         if flags.contains(&"--join-only") {
             cluster.node(0).wait_responding().await;
@@ -138,7 +157,7 @@ impl Replay {
             cluster.wait_ready().await;
             cluster.wait_for_feature_level().await;
         }
-        self.add_node(name, cluster);
+        self.add_cluster(name, cluster);
     }
 
     /// Runs a step, and returns its output if the result is like the release's.
@@ -209,7 +228,7 @@ impl Replay {
     }
 
     fn command(&self, mut words: &[&str]) -> Command {
-        let mut command = Command::new(QUORATE);
+        let mut command = Command::new(&self.binaries.cli);
         clear_quorate_env(command.as_std_mut());
         command.env("XDG_CONFIG_HOME", self.output.path()).stdin(Stdio::null()).kill_on_drop(true);
         while let Some((name, value)) = words[0].split_once('=') {

@@ -17,7 +17,7 @@ async fn assert_released_data(release: &Path, mut cluster: Cluster) {
     cluster.start_all();
     cluster.wait_ready().await;
     let mut replay = Replay::new(release);
-    replay.add_node("server", cluster);
+    replay.add_cluster("server", cluster);
     for result in steps(&release.join("commands.txt")).into_iter().filter_map(|step| step.result) {
         replay.capture_token(&result.output);
     }

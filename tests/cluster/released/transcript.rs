@@ -39,10 +39,12 @@ pub(super) fn releases() -> Vec<PathBuf> {
     folders
 }
 
-/// Returns the folders that contain `file`. Only the recording of cd4ba39 may lack a file.
-pub(super) fn releases_with(file: &str) -> Vec<PathBuf> {
+/// Returns the folders of the releases whose interfaces must keep working. The other folders only
+/// describe stored data.
+pub(super) fn supported_releases() -> Vec<PathBuf> {
     let mut folders = releases();
-    folders.retain(|folder| !folder.ends_with("cd4ba39") || folder.join(file).exists());
+    folders.retain(|folder| folder.join("input").exists());
+    assert!(!folders.is_empty(), "no release has recorded interfaces");
     folders
 }
 
@@ -88,10 +90,10 @@ pub(super) fn steps(transcript: &Path) -> Vec<Step> {
 pub(super) fn difference(released: &Value, actual: &Value, level: Match) -> Option<String> {
     match (released, actual) {
         (Value::Object(fields), Value::Object(found)) => fields.iter().find_map(|(name, value)| {
-            // The method and path of a request have moved from an audit record's `action` to its `route`.
+            // An audit record has the method and path in `route`. 0.8.0 prints them in `action`.
             let is_route = name == "action" && value.as_str().is_some_and(|it| it.contains(" /"));
             let route = found.get("route").filter(|_| is_route);
-            // `service update` now sends one request to a native route.
+            // `service update` sends one request to a native route, and two to Nacos routes in 0.8.0.
             let is_service_update =
                 value.as_str().is_some_and(|it| it.starts_with("PUT /v3/console/ns/service"));
             if is_service_update

@@ -299,10 +299,10 @@ async fn gates_ignore_revoked_clients() {
     rollout.wait_for_state("completed", 2 * READY_TIMEOUT).await;
 }
 
-/// The gates of an earlier leader use the same reports as its client list.
+/// The gates of a leader that runs the last release use the same reports as its client list.
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release"]
-async fn earlier_release_does_not_take_revocation_for_crash() {
+#[ignore = "upgrade: needs the last release's binary"]
+async fn last_release_does_not_take_revocation_for_crash() {
     let home = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::prepare(3, &AuthCluster::options(&home, Options::default())).await;
     (0..2).for_each(|at| cluster.node(at).set_binary(&old_binary()));
@@ -312,18 +312,11 @@ async fn earlier_release_does_not_take_revocation_for_crash() {
     auth.wait_applied().await;
     let _orders = start_orders(&auth, 2, "127.0.5.1", auth.token("dev")).await;
     let text = warning(&auth, &["user", "disable", "dev"]).await;
-    // From 0.6.0 on, nodes count the affected clients and know why their connections ended.
-    let version = std::process::Command::new(old_binary()).arg("--version").output().unwrap();
-    let [count, reason] = if version.stdout.starts_with(b"quorate 0.5.") {
-        ["cannot count", "moved by Quorate"]
-    } else {
-        ["affects 1 connected client", "credential revoked"]
-    };
-    assert!(text.contains(count), "{text}");
-    wait_for_output(&auth, &["client", "show", "orders"], reason).await;
+    assert!(text.contains("affects 1 connected client"), "{text}");
+    wait_for_output(&auth, &["client", "show", "orders"], "credential revoked").await;
     assert_eq!(get(&auth, "clients?client=orders").await["clients"][0]["crashes"], 0);
 
-    // The earlier CLI can read the responses of the new node.
+    // The released CLI can read the responses of the new node.
     let mut old_cli = tokio::process::Command::new(old_binary());
     clear_quorate_env(old_cli.as_std_mut());
     let server = format!("http://{}", auth.cluster.client(2).address());

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::upgrade::{feature_level, old_binary};
+use super::upgrade::old_binary;
 use crate::harness::{
     Client, Cluster, Options, READY_TIMEOUT, cluster_command, signal, timed, wait_until,
 };
@@ -18,8 +18,6 @@ const TTL: Duration = Duration::from_secs(8);
 const OUTAGE: Duration = Duration::from_secs(9);
 /// Maximum delay of a lock's expiry, not counting scheduling delays.
 const EXPIRY_SLACK: Duration = Duration::from_secs(3);
-/// The pause between nodes that the manual requires in an upgrade from 0.2.0.
-const UPGRADE_PAUSE: Duration = Duration::from_secs(3);
 /// Tolerance for comparing times, because timestamps in the replicated state are whole
 /// milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
@@ -171,7 +169,7 @@ async fn lock_lasts_its_ttl_after_clock_of_follower_has_gained() {
 }
 
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
+#[ignore = "upgrade: needs the last release's binary"]
 async fn lock_lasts_its_ttl_through_rolling_upgrade() {
     for first in 0..3 {
         let mut cluster = Cluster::prepare(3, &Options::default()).await;
@@ -179,9 +177,6 @@ async fn lock_lasts_its_ttl_through_rolling_upgrade() {
         cluster.start_all();
         cluster.wait_ready().await;
         let (leader, lock) = (cluster.leader().await, acquire(cluster.client(0), TTL * 3).await);
-        // Before 0.3.0, a clock reading has no revision. An upgraded node accepts it only once it
-        // knows the leader, which can be its second handshake. No API reports that handshake.
-        let needs_pause = feature_level(&cluster, 0).await < 9;
         // No entry records this idle time, so it must pass from the old nodes to the new ones.
         sleep(TTL).await;
         for at in (0..3).map(|step| (leader + first + step) % 3) {
@@ -189,9 +184,6 @@ async fn lock_lasts_its_ttl_through_rolling_upgrade() {
             cluster.node(at).use_current_binary();
             cluster.node(at).start();
             cluster.wait_ready().await;
-            if needs_pause {
-                sleep(UPGRADE_PAUSE).await;
-            }
         }
         assert_expires_on_time(cluster.client(0), &lock).await;
     }

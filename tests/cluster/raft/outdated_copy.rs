@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::cluster_secret::secret_file;
-use super::upgrade::old_binary;
 use crate::harness::{
     Cluster, Key, Node, Options, READY_TIMEOUT, ReadConsistency, assert_holds, cluster_command,
     cluster_status, quorate, wait_until,
@@ -57,8 +56,6 @@ async fn assert_new_state(cluster: &Cluster, at: usize) {
 struct RevertedCluster {
     cluster: Cluster,
     intact: usize,
-    /// The node that was down during those writes.
-    lagging: usize,
 }
 
 impl RevertedCluster {
@@ -69,7 +66,7 @@ impl RevertedCluster {
         let lagging = (leader + 2) % 3;
         cluster.node(lagging).stop().await;
         write_and_revert(&mut cluster, leader, intact).await;
-        Self { cluster, intact, lagging }
+        Self { cluster, intact }
     }
 
     /// Starts the two outdated nodes together. All three nodes must then serve the last writes.
@@ -101,18 +98,6 @@ async fn reverted_leader_loses_election_to_restarted_follower() {
     intact.stop().await;
     intact.start();
     intact.wait_responding().await;
-    reverted.assert_writes_survive().await;
-}
-
-#[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
-async fn upgraded_node_denies_vote_to_reverted_leader_of_earlier_release() {
-    let mut cluster = Cluster::prepare(3, &options()).await;
-    (0..3).for_each(|at| cluster.node(at).set_binary(&old_binary()));
-    cluster.start_all();
-    cluster.wait_ready().await;
-    let mut reverted = RevertedCluster::new(cluster).await;
-    reverted.cluster.node(reverted.lagging).use_current_binary();
     reverted.assert_writes_survive().await;
 }
 

@@ -1,25 +1,19 @@
-//! Upgrades all nodes, rolls all of them back, and upgrades them again. `tests/upgrade/run` runs
-//! these tests with the binaries of earlier releases.
+//! Upgrades all nodes from the last release, rolls all of them back, and upgrades them again.
 
-use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::Value;
 
-use super::held_upgrade::{hold_level, wait_for_pending_level};
 use super::upgrade::{feature_level, old_binary, write_all_kinds};
 use crate::auth::fixture::{
     AuthCluster, FORBIDDEN, PASSWORD, UNAUTHENTICATED, admin_ok, config_path, log_in,
 };
 use crate::harness::{
     Cluster, Options, QUORATE, READY_TIMEOUT, Writers, cluster_command, quorate, wait_until,
-    wait_until_eq,
 };
 
-async fn start_old(options: &Options) -> Cluster {
-    let mut cluster = Cluster::prepare(3, options).await;
-    for at in 0..3 {
-        cluster.node(at).set_binary(&old_binary());
-        hold_level(cluster.node(at));
-    }
+/// Starts three nodes of the last release. They hold the feature level, as a rollback requires.
+async fn start_old(options: Options) -> Cluster {
+    let mut cluster = Cluster::prepare(3, &options.switch("--hold-feature-level")).await;
+    (0..3).for_each(|at| cluster.node(at).set_binary(&old_binary()));
     cluster.start_all();
     cluster.wait_ready().await;
     cluster
@@ -39,26 +33,18 @@ async fn replace_binary(cluster: &mut Cluster, at: usize, binary: &str) {
 }
 
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
-async fn held_level_allows_rollback_of_all_nodes() {
-    let mut cluster = start_old(&Options::small_log().long_write_deadline()).await;
+#[ignore = "upgrade: needs the last release's binary"]
+async fn cluster_without_access_control_loses_nothing() {
+    let mut cluster = start_old(Options::small_log().long_write_deadline()).await;
     let old_level = wait_until("the first feature level", READY_TIMEOUT, async || {
         Some(feature_level(&cluster, 0).await).filter(|level| *level > 1)
     })
     .await;
-    let has_new_level = old_level < u64::from(FEATURE_LEVEL);
     let writers = Writers::start(&cluster.clients(), 2);
     for binary in [QUORATE, &old_binary(), QUORATE] {
         for at in 0..3 {
             replace_binary(&mut cluster, at, binary).await;
             writers.progress(100, READY_TIMEOUT).await;
-            if has_new_level && binary == QUORATE && at == 0 {
-                let error = cluster_command(cluster.client(0), &["finish-upgrade"]).await;
-                assert!(error.expect_failure().contains("runs an older release"));
-            }
-        }
-        if has_new_level && binary == QUORATE {
-            wait_for_pending_level(&cluster).await;
         }
         write_all_kinds(&cluster).await;
         cluster_command(cluster.client(0), &["snapshot"]).await.expect_success();
@@ -75,13 +61,13 @@ async fn held_level_allows_rollback_of_all_nodes() {
 }
 
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
+#[ignore = "upgrade: needs the last release's binary"]
 async fn authenticated_cluster_loses_nothing() {
     upgrade_and_roll_back(Options::small_log()).await;
 }
 
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
+#[ignore = "upgrade: needs the last release's binary"]
 async fn encrypted_cluster_loses_nothing() {
     let home = tempfile::tempdir().unwrap();
     let keys = home.path().join("keys");
@@ -95,7 +81,7 @@ async fn encrypted_cluster_loses_nothing() {
 async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
     let home = tempfile::tempdir().unwrap();
     let password = home.path().join("password");
-    let cluster = start_old(&AuthCluster::options(&home, options.long_write_deadline())).await;
+    let cluster = start_old(AuthCluster::options(&home, options.long_write_deadline())).await;
     let mut auth = AuthCluster::from_cluster_with_cli(cluster, home).await;
     // The background writers do not log in.
     admin_ok(&auth.cluster, &["role", "grant", "anonymous", "public:*:*", "rw"]).await;
@@ -119,15 +105,10 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         for earlier in 0..=stage {
             assert_stage_data(&auth, earlier).await;
         }
-        // An upgrade keeps the on-disk store. The rollback to a release that cannot read row files
-        // moves it aside, and the next upgrade deletes that copy.
-        let is_moved_aside = stage == 1 && !old_release_reads_row_files().await;
+        // Each release opens the on-disk store of the other.
         for node in auth.cluster.nodes() {
-            let is_rejected =
-                |number| node.data_dir().join(format!("sled/store.bad.{number}")).exists();
-            wait_until_eq([is_moved_aside, false], async || [1, 2].map(is_rejected)).await;
-            let is_rebuilt = node.log().contains("rebuilding the on-disk store");
-            assert!(!is_rebuilt || stage > 0, "{}", node.log());
+            assert!(!node.data_dir().join("sled/store.bad.1").exists(), "{}", node.log());
+            assert!(!node.log().contains("rebuilding the on-disk store"), "{}", node.log());
         }
     }
     let history = writers.stop().await;
@@ -136,15 +117,6 @@ async fn upgrade_and_roll_back(options: Options) -> AuthCluster {
         history.check(&client).await;
     }
     auth
-}
-
-/// Returns whether the earlier release is 0.7.0 or later.
-async fn old_release_reads_row_files() -> bool {
-    let output = tokio::process::Command::new(old_binary()).arg("--version").output().await;
-    let text = String::from_utf8(output.unwrap().stdout).unwrap();
-    let version = text.split_whitespace().nth(1).expect("a version after the name");
-    let numbers: Vec<u32> = version.split('.').take(2).map(|it| it.parse().unwrap()).collect();
-    numbers[..] >= [0, 7][..]
 }
 
 /// The configs of one stage fill more than one log segment.

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
 use super::node_identity::members;
-use super::upgrade::{feature_level, old_binary};
+use super::upgrade::old_binary;
 use crate::config::long_poll::{hold_polls, poll_response};
 use crate::harness::{
     Client, Cluster, Key, ListenEntry, Node, Options, QUORATE, READY_TIMEOUT, RaftState, TestRng,
@@ -49,8 +49,7 @@ pub(crate) async fn write_until_purged(client: &Client, index: u64) -> RaftState
 
 /// Writes several blocks of history and waits for a snapshot, from which the next one copies them.
 async fn fill_history_blocks(cluster: &Cluster) {
-    let has_history = async || (feature_level(cluster, 0).await >= 3).then_some(());
-    wait_until("the feature level that adds the history", READY_TIMEOUT, has_history).await;
+    cluster.wait_for_feature_level().await;
     let client = cluster.client(cluster.leader().await);
     let mut rng = TestRng::from_seed(1);
     for _ in 0..16 {
@@ -286,8 +285,8 @@ async fn snapshot_transfer_resumes_after_disconnect() {
 }
 
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
-async fn snapshot_transfer_works_with_earlier_release() {
+#[ignore = "upgrade: needs the last release's binary"]
+async fn snapshot_transfer_works_with_last_release() {
     let old = old_binary();
     for (sender, receiver) in [(QUORATE, old.as_str()), (old.as_str(), QUORATE)] {
         let mut cluster = Cluster::prepare(3, &Options::small_log().stable_leader()).await;

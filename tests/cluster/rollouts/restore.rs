@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::fixture::{
-    act, config, create, get, now_ms, post, request, start_listeners, start_standalone, updated,
+    act, config, create, get, now_ms, request, start_listeners, start_standalone, updated,
     wait_for, wait_for_state, with_interval,
 };
-use crate::harness::{Cluster, Options, assert_holds};
-use crate::raft::upgrade::{feature_level, old_binary};
+use crate::harness::{Cluster, assert_holds};
+use crate::raft::upgrade::old_binary;
 use crate::storage::backup::{backup, restore};
 
 #[tokio::test]
@@ -53,30 +53,7 @@ async fn restored_cluster_advances_no_rollout_until_resumed() {
 }
 
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
-async fn mixed_version_cluster_rejects_rollouts() {
-    let old = old_binary();
-    let mut cluster = Cluster::prepare(3, &Options::default()).await;
-    cluster.node(2).set_binary(&old);
-    cluster.start_all();
-    cluster.wait_ready().await;
-    let key = config(cluster.client(0), "app").await;
-    let response = post(cluster.client(0), &request(&[&key], json!({}))).await;
-    assert_eq!(response.header("Quorate-Error"), Some("feature_level"), "{}", response.text());
-    assert!(response.text().contains("requires feature level 9"), "{}", response.text());
-
-    cluster.node(2).stop().await;
-    cluster.node(2).use_current_binary();
-    cluster.node(2).start();
-    cluster.wait_ready().await;
-    cluster.wait_for_feature_level().await;
-    let id = create(cluster.client(2), &request(&[&key], json!({}))).await;
-    wait_for_state(cluster.client(2), id, "completed").await;
-    cluster.wait_converged().await;
-}
-
-#[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
+#[ignore = "upgrade: needs the last release's binary"]
 async fn running_rollout_completes_across_an_upgrade() {
     let mut cluster = Cluster::prepare(3, &with_interval("400ms")).await;
     (0..3).for_each(|at| cluster.node(at).set_binary(&old_binary()));
@@ -94,20 +71,6 @@ async fn running_rollout_completes_across_an_upgrade() {
         wait_for(&client, id, |it| it["state"] == "paused" && it["step"] == at + 1).await;
         let cohort = updated(&client, &key, 6).await;
         assert_eq!(cohort.len(), at + 1);
-        if at == 1 && feature_level(&cluster, 0).await < 10 {
-            let gates = json!([{"type": "probe", "path": "/health"}]);
-            let probed = json!({"strategy": {"steps": [step(100)], "gates": gates}});
-            let other = config(&client, "other").await;
-            let rejected = post(&client, &request(&[&other], probed)).await;
-            assert!(rejected.text().contains("requires feature level 10"), "{}", rejected.text());
-        }
-        if at == 1 && feature_level(&cluster, 0).await < 11 {
-            let content = r#"{"rules": [], "strategies": {"short": {}}}"#;
-            let publish = json!({"group": "QUORATE", "dataId": "policy.json", "content": content});
-            let body = json!({"changes": [{"publish": publish}]}).to_string();
-            let rejected = client.post_json("/quorate/v1/changes", &body).await.unwrap();
-            assert!(rejected.text().contains("requires feature level 11"), "{}", rejected.text());
-        }
         cluster.node(at).stop().await;
         cluster.node(at).use_current_binary();
         cluster.node(at).start();

@@ -9,9 +9,8 @@ use tempfile::TempDir;
 
 use super::shell::{Run, Shell};
 use crate::auth::fixture::{AuthCluster, admin_ok};
-use crate::harness::{Cluster, Options};
+use crate::harness::Options;
 use crate::policy::caller::{Caller, GROUP, ok};
-use crate::raft::upgrade::old_binary;
 
 /// The config to which the conditions apply.
 pub(super) const APP: &str = "app.yaml";
@@ -70,24 +69,9 @@ pub(super) struct Case<'a> {
 
 impl Site {
     pub(super) async fn start() -> Self {
-        Self::on(AuthCluster::start_with(1, Self::options()).await).await
-    }
-
-    /// Like [`Self::start`], but the server is the earlier release. The CLI is still the current one.
-    pub(super) async fn start_earlier_release() -> Self {
-        let home = tempfile::tempdir().unwrap();
-        let mut cluster = Cluster::prepare(1, &AuthCluster::options(&home, Self::options())).await;
-        cluster.node(0).set_binary(&old_binary());
-        cluster.start_all();
-        cluster.wait_ready().await;
-        Self::on(AuthCluster::from_cluster(cluster, home).await).await
-    }
-
-    fn options() -> Options {
-        Options::default().long_write_deadline().with("--rollout-check-interval", "200ms")
-    }
-
-    async fn on(auth: AuthCluster) -> Self {
+        let options =
+            Options::default().long_write_deadline().with("--rollout-check-interval", "200ms");
+        let auth = AuthCluster::start_with(1, options).await;
         let site = Self {
             admin: auth.token("nacos").to_owned(),
             developer: auth.add_user("dana", "*:*:*", "rw").await,

@@ -63,28 +63,6 @@ async fn dry_run_and_command_have_expected_result_under_every_condition() {
     check_copy_without_overwrite(&site.case().await).await;
 }
 
-#[tokio::test]
-#[ignore = "upgrade: needs release 0.7.0"]
-async fn dry_run_agrees_with_command_on_earlier_release() {
-    use Condition::{
-        AdminEmergency, Approval, Freeze, ReadOnly, RolloutLock, Unprotected, Validation,
-    };
-    let site = Site::start_earlier_release().await;
-    let conditions =
-        [Unprotected, ReadOnly, Approval, Freeze, RolloutLock, Validation, AdminEmergency];
-    let mut cells = pairs(&conditions, &Command::ALL);
-    // That release has no dry run for the content of a revert.
-    cells.retain(|cell| !matches!(cell, (Validation, Command::Revert)));
-    check_all(cells, async |(condition, command)| {
-        let case = site.case().await;
-        command.prepare(&case).await;
-        condition.impose(&case).await;
-        check_cell(&case, condition, command).await;
-        case.abort_held_rollouts().await;
-    })
-    .await;
-}
-
 async fn check_cell(case: &Case<'_>, condition: Condition, command: Command) {
     let user = condition.user(case.site);
     let mut line = command.line();

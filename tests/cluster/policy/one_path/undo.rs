@@ -154,18 +154,6 @@ async fn revert_needs_no_approval_only_for_exact_undo_of_approved_rollout() {
     .await;
 }
 
-#[tokio::test]
-#[ignore = "upgrade: needs release 0.7.0"]
-async fn dry_run_of_rollout_revert_writes_nothing_on_earlier_release() {
-    let site = Site::start_earlier_release().await;
-    let case = site.case().await;
-    ok(&case.admin.publish_policy(POLICY).await);
-    let line = Approved::update(&case).await.line(BY_ROLLOUT);
-    case.dry_run(&site.developer, &line).await.assert_succeeds().assert_prints("restore");
-    case.assert_contents(INITIAL, case.run(&site.developer, &line).await.assert_succeeds()).await;
-    case.assert_rejected(&site.developer, &line, &["cannot revert rollout"]).await;
-}
-
 /// The dry run fails for the same reason as the command, also if only the write would meet it.
 async fn check_rollout_obstacles(case: &Case<'_>) {
     let user = &case.site.developer;

@@ -1,10 +1,10 @@
-//! An invalid policy is rejected, and one that an earlier release stored fails closed.
+//! An invalid policy is rejected, and a stored one fails closed.
 
 use serde_json::{Value, json};
 
 use super::caller::{Caller, GROUP, assert_error, ok};
 use crate::harness::{Cluster, GrpcClient, Key, Options};
-use crate::raft::upgrade::old_binary;
+use crate::raft::upgrade::fixture::{cluster_options, prepare_stopped_cluster};
 
 const POLICY: &str = r#"{"rules": [{"dataId": "staged", "strategy": "standard"}]}"#;
 
@@ -52,38 +52,17 @@ async fn invalid_policy_is_rejected_and_changes_nothing() {
     assert_eq!(blocked.header("quorate-error-details"), Some(details));
 }
 
+/// Below feature level 9, `policy.json` is an ordinary config, so stored data can have any content.
 #[tokio::test]
-#[ignore = "upgrade: needs an earlier release's binary"]
-async fn policy_from_earlier_release_fails_closed_after_upgrade() {
-    let old = old_binary();
-    let mut cluster = Cluster::prepare(3, &Options::default().long_write_deadline()).await;
-    cluster.node(2).set_binary(&old);
+async fn stored_invalid_policy_fails_closed() {
+    let home = tempfile::tempdir().unwrap();
+    let mut cluster = prepare_stopped_cluster("level-7", &cluster_options(&home)).await;
     cluster.start_all();
     cluster.wait_ready().await;
-    let caller = Caller::new(cluster.client(0), "public");
-    let (app, policy) =
-        (Key::new("app"), Key { group: "QUORATE".into(), data_id: "policy.json".into() });
-    let grant =
-        |resource, action| json!({"grant": {"role": "r", "resource": resource, "action": action}});
-    let (published, frozen, review, integrations) = tokio::join!(
-        async { caller.client.try_publish(&policy, POLICY).await.unwrap() },
-        async { caller.post("freezes", &json!({"namespace": "", "durationMs": 60_000})).await },
-        async { caller.post("access", &grant("public:*:*", "rv")).await },
-        async { caller.post("access", &grant("cluster/integrations", "r")).await },
-    );
-    for response in [published, frozen, review, integrations] {
-        assert_error(&response, 503, "feature_level", "requires feature level 9");
-    }
-    cluster.client(2).publish(&policy, "not a policy").await.acknowledged();
-    caller.client.publish(&app, "before").await.acknowledged();
-
-    cluster.node(2).stop().await;
-    cluster.node(2).use_current_binary();
-    cluster.node(2).start();
-    cluster.wait_ready().await;
-    cluster.wait_for_feature_level().await;
+    let caller = Caller::new(cluster.client(0), "unchecked");
+    assert_eq!(caller.read("QUORATE", "policy.json").await.as_deref(), Some("not a policy"));
     assert_error(&caller.publish("app", "after").await, 409, "policy_invalid", "invalid JSON");
-    let report = ok(&caller.get("/quorate/v1/policy").await);
+    let report = ok(&caller.get("/quorate/v1/policy?namespace=unchecked").await);
     assert!(report["error"].to_string().contains("correct or delete"), "{report}");
     ok(&caller.publish_policy(POLICY).await);
     ok(&caller.publish("app", "after").await);

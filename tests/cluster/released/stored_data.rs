@@ -2,49 +2,64 @@
 //! tokens, services, configs and audit records.
 
 use std::path::Path;
-use std::process::Command;
 
 use super::replay::Replay;
 use super::transcript::{Match, releases, steps};
-use crate::harness::{Cluster, Options, quorate};
+use crate::harness::{Cluster, Options};
+use crate::raft::upgrade::fixture::{cluster_options, grow_to_three_nodes, install, keep_history};
 
-/// Prepares a node that does not delete the fixture's history as it ages.
-async fn prepare() -> Cluster {
-    Cluster::prepare_standalone(&Options::default().with("--history-keep", "87600h")).await
-}
+const DATA_DIRECTORY: &str = "data.tar.gz";
+const BACKUP: &str = "data.backup";
 
-async fn assert_released_data(release: &Path, mut cluster: Cluster) {
-    cluster.start_all();
-    cluster.wait_ready().await;
+/// Asserts that each node of a running cluster returns the values that the release returned.
+async fn assert_released_data(release: &Path, cluster: Cluster) {
+    let nodes = cluster.nodes().len();
     let mut replay = Replay::new(release);
     replay.add_cluster("server", cluster);
     for result in steps(&release.join("commands.txt")).into_iter().filter_map(|step| step.result) {
         replay.capture_token(&result.output);
     }
-    replay.assert_matches("stored.txt", Match::Values).await;
+    for at in 0..nodes {
+        replay.select_node("server", at);
+        replay.assert_matches("stored.txt", Match::Values).await;
+    }
 }
 
-#[tokio::test]
-async fn data_directory_keeps_released_values() {
+async fn open_in_single_node(file: &str) {
     for release in releases() {
-        let cluster = prepare().await;
-        let data = cluster.nodes()[0].data_dir();
-        std::fs::create_dir_all(&data).unwrap();
-        let mut unpack = Command::new("tar");
-        unpack.args(["--strip-components=1", "-xzf"]).arg(release.join("data.tar.gz"));
-        assert!(unpack.arg("-C").arg(&data).status().unwrap().success(), "{unpack:?}");
-        quorate(&["check", data.to_str().unwrap()]).await.expect_success();
+        let mut cluster = Cluster::prepare_standalone(&keep_history(Options::default())).await;
+        install(&cluster, &release.join(file), &[]).await;
+        cluster.start_all();
+        cluster.wait_ready().await;
         assert_released_data(&release, cluster).await;
     }
 }
 
 #[tokio::test]
+async fn data_directory_keeps_released_values() {
+    open_in_single_node(DATA_DIRECTORY).await;
+}
+
+#[tokio::test]
 async fn restored_backup_keeps_released_values() {
+    open_in_single_node(BACKUP).await;
+}
+
+#[tokio::test]
+#[ignore = "upgrade: starts three nodes twice for each fixture"]
+async fn three_nodes_keep_released_values() {
+    let home = tempfile::tempdir().unwrap();
+    let options = cluster_options(&home);
     for release in releases() {
-        let cluster = prepare().await;
-        let (backup, data) = (release.join("data.backup"), cluster.nodes()[0].data_dir());
-        let (backup, data) = (backup.to_str().unwrap(), data.to_str().unwrap());
-        quorate(&["restore", "--from", backup, "--data-dir", data]).await.expect_success();
-        assert_released_data(&release, cluster).await;
+        for file in [DATA_DIRECTORY, BACKUP] {
+            let mut cluster = Cluster::prepare_standalone(&options).await;
+            install(&cluster, &release.join(file), &[]).await;
+            grow_to_three_nodes(&mut cluster, &options).await;
+            cluster.kill_all();
+            cluster.start_all();
+            cluster.wait_ready().await;
+            cluster.wait_converged().await;
+            assert_released_data(&release, cluster).await;
+        }
     }
 }

@@ -76,7 +76,7 @@ pub(crate) const TO_KEY: &str = "quorate-to";
 /// gRPC metadata key of the sender's peer address. A receiver that knows no members yet needs it to
 /// start a handshake with the sender.
 pub(crate) const ADDRESS_KEY: &str = "quorate-address";
-/// gRPC metadata key of the sender's incarnation (start counter and nonce). Release 0.1 omits it.
+/// gRPC metadata key of the sender's incarnation (start counter and nonce).
 pub(crate) const INCARNATION_KEY: &str = "quorate-run";
 /// gRPC metadata key of the cluster ID, hexadecimal. Absent from hello and join RPCs.
 pub(crate) const CLUSTER_KEY: &str = "quorate-cluster";
@@ -86,8 +86,8 @@ pub(crate) const WRONG_SECRET: &str = "wrong cluster secret";
 /// The gRPC error message for a call that reached another node than its recipient. The caller
 /// matches on this text, so it must not change.
 pub(crate) const WRONG_RECIPIENT: &str = "the request is addressed to a different node ID";
-/// The gRPC error message for a caller that has not completed a handshake. Peers of all releases
-/// match on this text, so it must not change.
+/// The gRPC error message for a caller that has not completed a handshake. Peers match on this text,
+/// so it must not change.
 pub(crate) const HANDSHAKE_REQUIRED: &str = "say hello first";
 
 /// Maximum size of a gRPC message between nodes. It fits a log entry with the largest config

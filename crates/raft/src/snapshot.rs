@@ -4,7 +4,6 @@
 //! format and its checksums.
 
 pub(crate) mod failure;
-mod incoming;
 
 use std::fs;
 use std::io;
@@ -22,7 +21,6 @@ use quorate_core::store::State;
 use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
 
 use self::failure::{describe_unreadable, log_verification_error};
-pub use self::incoming::IncomingSnapshot;
 use crate::host::Host;
 use crate::membership::format;
 use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};

@@ -51,8 +51,8 @@ pub enum ChangeCause {
     ClientRequest,
     /// The client deregistered the instance, or left it out of its next batch.
     Deregistered,
-    /// A single registration of the same client displaced the instance. Release 0.4 cannot decode this
-    /// cause, so it is encoded as [`Self::Deregistered`].
+    /// A single registration of the same client displaced the instance. The API reports this cause as
+    /// [`Self::Deregistered`], with `isReplaced`.
     #[serde(rename(serialize = "deregistered"))]
     Replaced,
     /// The client's gRPC connection closed or timed out.

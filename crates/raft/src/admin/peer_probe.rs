@@ -26,7 +26,7 @@ impl PeerProbe {
     pub fn new(settings: &NodeSettings) -> Result<Self, StartError> {
         let nonce = settings.host.random().map_err(StartError::Random)?;
         let security = (!settings.secrets.is_empty())
-            .then(|| PeerSecurity::new(&settings.secrets, settings.certificates.clone(), false));
+            .then(|| PeerSecurity::new(&settings.secrets, settings.certificates.clone()));
         let NodeSettings { heartbeat, election_min, election_max, .. } = *settings;
         Ok(Self(Credentials {
             node_id: nonce.max(1),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_core::command::Outcome;
 use quorate_core::encryption::{KeyFingerprint, KeyId, KeyProvider};
-use quorate_core::model::kv::{OPERATIONS_LEVEL, Precondition};
+use quorate_core::model::kv::Precondition;
 use quorate_core::store::{State, activate_key};
 use quorate_core::time::Revision;
 use tokio::time::Instant;
@@ -27,16 +27,10 @@ const KEY_RELOAD_POLL: Duration = Duration::from_millis(200);
 /// Timeout of the proposal that activates a new cluster's first key.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The reason why a member's keys are unknown. The text follows the member's name.
+/// A member did not respond, so its keys are unknown. The text follows the member's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ReportError {
-    /// The member did not respond.
-    #[error("is unreachable: start it, or remove it from the cluster")]
-    Unreachable,
-    /// The member's release predates encryption at rest.
-    #[error("runs a release without encryption at rest: upgrade it")]
-    Unsupported,
-}
+#[error("is unreachable: start it, or remove it from the cluster")]
+pub struct ReportError;
 
 /// The keys of one member.
 #[derive(Debug, Clone)]
@@ -113,16 +107,13 @@ impl KeyRotator {
             return Ok(self.replica.keyring.report());
         }
         match self.handshaker.hello(&self.peers.address_of(id, &member.peer)).await {
-            Ok(reply) if reply.node_id == id && reply.feature_level >= OPERATIONS_LEVEL => {
-                Ok(KeyReport::decode(&reply.key_report))
-            }
-            Ok(reply) if reply.node_id == id => Err(ReportError::Unsupported),
-            Ok(_) | Err(_) => Err(ReportError::Unreachable),
+            Ok(reply) if reply.node_id == id => Ok(KeyReport::decode(&reply.key_report)),
+            Ok(_) | Err(_) => Err(ReportError),
         }
     }
 
     /// Makes the key with this ID the active one, and returns the revision of the change. The
-    /// caller has checked the feature level, and that this node's membership is current.
+    /// caller has checked that this node's membership is current.
     pub(crate) async fn rotate(
         &self,
         id: &KeyId,

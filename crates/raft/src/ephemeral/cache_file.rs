@@ -32,8 +32,7 @@ const FILE_NAME: &str = "instances.known";
 /// The start of the file's first line. That line ends with the MD5 of everything after it: the
 /// write time in milliseconds since 1970, and then the deltas. Each delta is preceded by the
 /// milliseconds for which its owner node had been unreachable, and by its length. If the node was not
-/// part of a working cluster, four more bytes hold the seconds since it last was. Earlier releases
-/// ignore them.
+/// part of a working cluster, four more bytes hold the seconds since it last was.
 const HEADER_PREFIX: &str = "quorate instances 1";
 /// Length of the first line.
 const HEADER_BYTES: usize = HEADER_PREFIX.len() + 34;

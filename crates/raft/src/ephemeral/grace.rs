@@ -229,11 +229,6 @@ impl InstanceGrace {
         self.outage.lock().age(now)
     }
 
-    /// Returns the rest of the grace period after an outage, without its extensions.
-    pub(super) fn remaining_after_outage(&self, now: Instant) -> Duration {
-        self.outage_age(now).map_or(Duration::ZERO, |age| GRACE.saturating_sub(age))
-    }
-
     /// Takes over a peer's [`Self::outage_age`]. A starting node has missed the outage, which its own
     /// start may end.
     pub(super) fn adopt_outage(&self, outage_age: Option<Duration>, now: Instant) {

@@ -19,7 +19,7 @@ pub(super) enum SyncRequest {
     Changes {
         known: RecordVersion,
         beats: Vec<u64>,
-        /// The sender, if it is a learner that forwards heartbeats. Absent in earlier releases.
+        /// The sender, if it is a learner that forwards heartbeats.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         learner: Option<NodeId>,
     },
@@ -38,7 +38,7 @@ pub(super) enum SyncRequest {
     /// the receiver does not have that set.
     Part { set: SetId, since: u64 },
     /// Asks the receiver to send an encoded request to member `to`, which the sender cannot reach,
-    /// and to return the response. Earlier releases reject it.
+    /// and to return the response.
     Relay { to: NodeId, request: String },
 }
 
@@ -51,27 +51,22 @@ pub(super) struct OrphanedSets {
     pub(super) is_settled: bool,
     /// Each orphaned set, with the milliseconds since its owner became unreachable.
     pub(super) sets: Vec<(SetId, u64)>,
-    /// The sets whose owner the responding node still counts as reachable. Absent in earlier
-    /// releases.
+    /// The sets whose owner the responding node still counts as reachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) live: Vec<SetId>,
     /// The versions of the responding node's sets, by which the sender skips those that it has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) versions: Vec<(SetId, u64)>,
-    /// The rest of the grace period after an outage, in milliseconds. Only earlier releases read it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) retained_ms: Option<u64>,
     /// The milliseconds since the end of an outage, or 0 during it, if the responding node still
-    /// keeps the instances that the outage has separated. Absent in earlier releases.
+    /// keeps the instances that the outage has separated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outage_age_ms: Option<u64>,
-    /// Whether the responding node has just resumed from a pause. Absent in earlier releases.
+    /// Whether the responding node has just resumed from a pause.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) was_paused: bool,
     /// The milliseconds since the responding node was last part of a working cluster, or the highest
-    /// value if it never was. Absent in earlier releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) current_age_ms: Option<u64>,
+    /// value if it never was.
+    pub(super) current_age_ms: u64,
     /// The milliseconds since all nodes restarted, if the responding node knows of that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restart_age_ms: Option<u64>,
@@ -105,7 +100,9 @@ mod tests {
             let parsed: SyncRequest = serde_json::from_value(request.clone()).unwrap();
             assert_eq!(serde_json::to_value(parsed).unwrap(), request);
         }
-        let response = serde_json::json!({"own": set, "is_settled": true, "sets": [[set, 4]]});
+        let response = serde_json::json!({
+            "own": set, "is_settled": true, "sets": [[set, 4]], "current_age_ms": 5
+        });
         let parsed: OrphanedSets = serde_json::from_value(response.clone()).unwrap();
         assert_eq!(serde_json::to_value(parsed).unwrap(), response);
     }

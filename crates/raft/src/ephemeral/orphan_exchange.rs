@@ -23,11 +23,7 @@ pub(super) fn before(now: Instant, age_ms: u64) -> Option<Instant> {
 impl OrphanedSets {
     /// Returns the last time at which the responding node was part of a working cluster.
     fn current_at(&self, now: Instant) -> Option<Instant> {
-        match self.current_age_ms {
-            Some(age_ms) => before(now, age_ms),
-            // An earlier release only reports whether that is now.
-            None => (self.is_settled && self.has_run_for(Duration::MAX)).then_some(now),
-        }
+        before(now, self.current_age_ms)
     }
 
     /// Returns whether the responding node has been running without an outage for this long.
@@ -79,10 +75,9 @@ impl OrphanExchange<'_> {
             live: known.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect(),
             sets: known.filter_map(|(set, since)| Some((set, age_ms(since?)))).collect(),
             versions: self.registry.set_versions().into_iter().collect(),
-            retained_ms: Some(to_millis(self.grace.remaining_after_outage(now))),
             outage_age_ms: self.grace.outage_age(now).map(to_millis),
             was_paused,
-            current_age_ms: Some(self.grace.current_at().map_or(u64::MAX, age_ms)),
+            current_age_ms: self.grace.current_at().map_or(u64::MAX, age_ms),
             restart_age_ms: self.grace.restarted_at().map(age_ms),
         }
     }

@@ -1,5 +1,5 @@
-//! Tracks the disk space level that each member last reported. A member of an older release reports
-//! none, and is assumed to have enough space.
+//! Tracks the disk space level that each member last reported. A member without a report is
+//! assumed to have enough space.
 
 use std::collections::BTreeMap;
 

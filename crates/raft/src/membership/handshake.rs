@@ -15,7 +15,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use quorate_core::time::Revision;
 use tokio::time::Instant;
 
-use self::state::{Handshakes, LocalNode, applied_from_wire, peer_hello_from_wire};
+use self::state::{Handshakes, LocalNode, peer_hello_from_wire};
 use super::conflict::state::ConflictState;
 use super::current_leader::Leadership;
 use super::handshake_results::{PeerInfo, PeerStatuses};
@@ -31,7 +31,7 @@ use crate::node::state_machine::{Raft, Replica};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_to_wire};
 use crate::peer::gate::{PeerGate, PeersClosed};
-use crate::peer::generated::{self, ClockSource};
+use crate::peer::generated;
 use crate::peer::pool::PeerPool;
 use crate::types::{LogId, NodeId, log_id};
 
@@ -147,14 +147,10 @@ impl Handshaker {
     ) {
         let clock = &self.replica.clock;
         clock.observe_wall_clock(reply.node_id, clocks.date_ms);
-        let (source, term) = match &*self.leadership.current() {
-            _ if clocks.source.is_some() => (clocks.source(), clocks.term),
-            // Releases up to 0.4.0 report neither a source nor a term.
-            Some(leader) if leader.id == reply.node_id => (ClockSource::Own, leader.term),
-            _ => (ClockSource::Peer, reply.term_starts.last().map_or(0, |id| id.term)),
-        };
+        let source = clocks.source();
+        let term = clocks.term;
         let monotonic_us = clocks.steady_us;
-        let applied = Revision(clocks.applied());
+        let applied = Revision(clocks.applied);
         clock.observe_monotonic(
             ClockReading { monotonic_us, applied, source, term },
             sent.elapsed(),
@@ -165,7 +161,7 @@ impl Handshaker {
         let leader_term = self.leadership.term().filter(|_| self.leadership.has_majority());
         let (date_ms, ClockReading { monotonic_us: steady_us, applied, source, term }) =
             self.replica.clock.read(leader_term);
-        let applied = Some(applied.0);
+        let applied = applied.0;
         let source = Some(source.into());
         generated::Clocks { date_ms, steady_us, applied, source, term }
     }
@@ -234,7 +230,7 @@ impl Handshaker {
         if self.replica.store.is_retired(hello.id) {
             return Err(HandshakeRejection::Retired(hello.id));
         }
-        if hello.id == self.id && hello.incarnation != Some(self.local.credentials.incarnation) {
+        if hello.id == self.id && hello.incarnation != self.local.credentials.incarnation {
             return Err(HandshakeRejection::DuplicateId(hello.id));
         }
         match self.peers.incarnations.admit(hello) {
@@ -302,7 +298,7 @@ impl Handshaker {
         if reply.cluster_id != Some(cluster) {
             return HelloOutcome::Absent;
         }
-        let applied = applied_from_wire(&reply);
+        let applied = reply.applied.map(log_id_from_wire);
         let generated::HelloReply {
             node_id, member, run, feature_level, release, term_starts, ..
         } = reply;
@@ -322,9 +318,7 @@ impl Handshaker {
         self.fence.check_committed(term_starts.into_iter().map(log_id_from_wire));
         self.local.quota.observe(node_id, &reply.data_limits);
         self.peers.update_quota();
-        if let Some(run) = hello.incarnation {
-            self.handshakes.record_completed(node_id, run);
-        }
+        self.handshakes.record_completed(node_id, hello.incarnation);
         HelloOutcome::Admitted(node_id)
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct PeerInfo {
     pub(crate) id: NodeId,
     /// The node's cluster ID, once it has a cluster.
     pub(crate) cluster: Option<u64>,
-    /// The number of members in that cluster, or 0 if not reported.
+    /// The number of members in that cluster.
     pub(crate) members: u32,
     /// The number of configs on the node.
     pub(crate) configs: u64,
@@ -51,7 +51,7 @@ pub(crate) struct PeerStatus {
     /// The node that last responded at this address. It is retained while the address is
     /// unreachable.
     pub(crate) peer_info: Option<PeerInfo>,
-    /// The revision that this node had applied at its last response, or 0 if not reported.
+    /// The revision that this node had applied at its last response.
     pub(crate) applied: Revision,
     /// Whether the node was waiting for a peer's instances at its last response.
     pub(crate) awaits_instances: bool,
@@ -108,7 +108,7 @@ impl PeerStatuses {
         if let Ok(reply) = reply {
             peer_status.peer_info = Some(PeerInfo::from(reply));
             peer_status.awaits_instances = reply.awaits_instances;
-            peer_status.applied = Revision(reply.clocks.and_then(|it| it.applied).unwrap_or(0));
+            peer_status.applied = Revision(reply.clocks.unwrap_or_default().applied);
         }
     }
 

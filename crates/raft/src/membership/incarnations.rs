@@ -42,21 +42,21 @@ impl fmt::Display for Incarnation {
 #[derive(Debug, Clone)]
 pub(crate) struct PeerHello {
     pub(crate) id: NodeId,
-    /// The node's start counter and nonce. `None` for release 0.1, which does not report them.
-    pub(crate) incarnation: Option<Incarnation>,
+    /// The node's start counter and nonce.
+    pub(crate) incarnation: Incarnation,
     /// The node's last log entry when it started.
     pub(crate) last: Option<LogId>,
     /// Whether the node started with a log that it knew to be damaged.
     pub(crate) lost_entries: bool,
     pub(crate) member: Member,
-    /// The node's Quorate version. Empty for earlier releases, which do not report it.
+    /// The node's Quorate version.
     pub(crate) release: String,
     pub(crate) feature_level: u32,
 }
 
 #[derive(Debug, Clone)]
 struct KnownIncarnation {
-    incarnation: Option<Incarnation>,
+    incarnation: Incarnation,
     member: Option<Member>,
     release: String,
     feature_level: u32,
@@ -113,10 +113,11 @@ impl Incarnations {
     /// Decides whether to admit a node, and records it if the result is `Admitted`.
     pub(crate) fn admit(&self, hello: &PeerHello) -> Admission {
         let mut incarnations = self.0.lock();
-        if let (Some(known), Some(incarnation)) = (incarnations.get(&hello.id), hello.incarnation)
-            && let Some(before) = known.incarnation
-            && before != incarnation
+        let incarnation = hello.incarnation;
+        if let Some(known) = incarnations.get(&hello.id)
+            && known.incarnation != incarnation
         {
+            let before = known.incarnation;
             return match incarnation.starts.cmp(&before.starts) {
                 std::cmp::Ordering::Less => {
                     Admission::Rejected(HandshakeRejection::OutdatedStartCount {
@@ -146,17 +147,14 @@ impl Incarnations {
 
     /// Returns whether to accept a call from this process of node `id`. It must be the last known
     /// process of that node, or the first one seen, which is then recorded.
-    pub(crate) fn accepts_call(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
-        let Some(incarnation) = incarnation else { return true };
-        let mut incarnations = self.0.lock();
-        let empty = || KnownIncarnation {
-            incarnation: None,
+    pub(crate) fn accepts_call(&self, id: NodeId, incarnation: Incarnation) -> bool {
+        let first = || KnownIncarnation {
+            incarnation,
             member: None,
             release: String::new(),
             feature_level: 0,
         };
-        let known = incarnations.entry(id).or_insert_with(empty);
-        *known.incarnation.get_or_insert(incarnation) == incarnation
+        self.0.lock().entry(id).or_insert_with(first).incarnation == incarnation
     }
 
     /// Returns the peer address that a node last reported.
@@ -164,11 +162,9 @@ impl Incarnations {
         Some(self.0.lock().get(&id)?.member.as_ref()?.peer.clone())
     }
 
-    /// Returns the addresses and feature level that a node last reported.
-    pub(crate) fn member(&self, id: NodeId) -> Option<(Member, u32)> {
-        let incarnations = self.0.lock();
-        let known = incarnations.get(&id)?;
-        Some((known.member.clone()?, known.feature_level))
+    /// Returns the addresses that a node last reported.
+    pub(crate) fn member(&self, id: NodeId) -> Option<Member> {
+        self.0.lock().get(&id)?.member.clone()
     }
 
     /// Returns a node's release and feature level, if it has reported them.
@@ -198,7 +194,7 @@ mod tests {
 
     fn hello(starts: u64, nonce: u64) -> PeerHello {
         let member = Member { peer: "a:1".to_owned(), ..Member::default() };
-        let incarnation = Some(Incarnation { starts, nonce });
+        let incarnation = Incarnation { starts, nonce };
         PeerHello {
             id: 7,
             incarnation,
@@ -230,13 +226,13 @@ mod tests {
             Admission::Successor(before, Some("a:1".to_owned()))
         );
         assert!(
-            incarnations.accepts_call(7, Some(before))
+            incarnations.accepts_call(7, before)
                 && !incarnations.accepts_call(7, later.incarnation)
         );
         incarnations.record_successor(&later);
         assert_eq!(incarnations.release(7), (Some("1.2".to_owned()), Some(2)));
         assert!(
-            !incarnations.accepts_call(7, Some(before))
+            !incarnations.accepts_call(7, before)
                 && incarnations.accepts_call(7, later.incarnation)
         );
     }
@@ -244,9 +240,8 @@ mod tests {
     #[tokio::test]
     async fn first_call_of_unknown_node_is_accepted() {
         let incarnations = Incarnations::default();
-        assert!(incarnations.accepts_call(7, Some(Incarnation { starts: 3, nonce: 1 })));
-        assert!(!incarnations.accepts_call(7, Some(Incarnation { starts: 4, nonce: 1 })));
-        assert!(incarnations.accepts_call(7, None), "release 0.1 sends no incarnation");
+        assert!(incarnations.accepts_call(7, Incarnation { starts: 3, nonce: 1 }));
+        assert!(!incarnations.accepts_call(7, Incarnation { starts: 4, nonce: 1 }));
     }
 
     #[test]

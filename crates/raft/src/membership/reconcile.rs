@@ -199,7 +199,7 @@ impl Reconciler {
                 self.local.member.clone()
             } else {
                 match self.peers.incarnations.member(*id) {
-                    Some((reported, _)) if !reported.peer.is_empty() => reported,
+                    Some(reported) if !reported.peer.is_empty() => reported,
                     _ => continue,
                 }
             };

@@ -78,12 +78,12 @@ struct NodeFile {
     node_id: String,
     cluster_id: Option<String>,
     starts: u64,
-    /// The history of the `peers` setting. Earlier releases drop it when they rewrite the file.
+    /// The history of the `peers` setting. Absent from the files of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     past: Option<KnownPeers>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     joins: Option<StoredJoinTarget>,
-    /// Feature level of the release that created the directory. Earlier releases reset it to 0.
+    /// Feature level of the release that created the directory. 0 in the files of earlier releases.
     #[serde(default, skip_serializing_if = "is_zero")]
     made_at_level: u32,
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use prometheus_client::registry::Registry;
-use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::naming;
 use quorate_core::store::Store;
 use quorate_core::watch::{NotifyQueue, WatchIndex};
@@ -169,9 +168,7 @@ impl PeerCalls {
 /// Returns the credentials that this process presents to its peers.
 fn credentials(settings: &NodeSettings, identity: &Identity) -> Result<Credentials, StartError> {
     let nonce = settings.host.random().map_err(StartError::Random)?;
-    let predates_tls = identity.created_at_level() < AUTH_LEVEL;
-    let from_secrets =
-        || PeerSecurity::new(&settings.secrets, settings.certificates.clone(), predates_tls);
+    let from_secrets = || PeerSecurity::new(&settings.secrets, settings.certificates.clone());
     let security = (!settings.secrets.is_empty()).then(from_secrets);
     let NodeSettings { heartbeat, election_min, election_max, .. } = *settings;
     Ok(Credentials {
@@ -278,7 +275,6 @@ async fn assemble(
     if rebuild && let Err(reason) = applied.rebuild_store().await {
         tracing::warn!(%reason, "cannot replace the on-disk store");
     }
-    credentials.security.iter().for_each(|security| security.set_store(&applied.store));
     let network = Network::new(&credentials, &cluster, &handle, &fence);
     let raft_config = Arc::new(raft_config(credentials.timing, last, &fence)?);
     let raft = Raft::new(id, raft_config, network.clone(), log, StateMachine(Arc::clone(&applied)))

@@ -45,8 +45,9 @@ impl<'a> Caller<'a> {
     }
 }
 
-fn incarnation_from_metadata(metadata: &MetadataMap) -> Option<Incarnation> {
-    Incarnation::parse(metadata.get(INCARNATION_KEY)?.to_str().ok()?)
+fn incarnation_from_metadata(metadata: &MetadataMap) -> Result<Incarnation, Status> {
+    let text = metadata.get(INCARNATION_KEY).and_then(|value| value.to_str().ok());
+    text.and_then(Incarnation::parse).ok_or_else(|| Status::failed_precondition(HANDSHAKE_REQUIRED))
 }
 
 /// The checks of incoming peer connections and calls.
@@ -134,7 +135,7 @@ impl PeerAuthenticator {
         if self.replica.store.is_retired(from) {
             return Err(Status::failed_precondition("the sender was removed from the cluster"));
         }
-        if !self.peers.incarnations.accepts_call(from, incarnation_from_metadata(metadata)) {
+        if !self.peers.incarnations.accepts_call(from, incarnation_from_metadata(metadata)?) {
             return Err(Status::failed_precondition(HANDSHAKE_REQUIRED));
         }
         Ok(from)
@@ -144,7 +145,7 @@ impl PeerAuthenticator {
     /// this node's Raft state: entries, snapshots and votes.
     pub(super) async fn check_caller(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_member(caller).await?;
-        if self.handshakes.is_completed(from, incarnation_from_metadata(caller.metadata)) {
+        if self.handshakes.is_completed(from, incarnation_from_metadata(caller.metadata)?) {
             return Ok(from);
         }
         self.handshakes.request_hello_to(caller.address());

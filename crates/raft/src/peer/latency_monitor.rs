@@ -138,11 +138,8 @@ impl LatencyProber {
         let mut client = self.control.client(id, &address).ok()?;
         let sent = Instant::now();
         let limit = self.peers.timing().connect_timeout() + PING_TIMEOUT;
-        let response = timeout(limit, client.ping(generated::PingRequest {})).await.ok()?;
-        // Count `Unimplemented` as a response. An earlier release has no ping RPC, but its error
-        // also takes one round trip.
-        let has_responded = response.err().is_none_or(|it| it.code() == tonic::Code::Unimplemented);
-        has_responded.then(|| sent.elapsed())
+        timeout(limit, client.ping(generated::PingRequest {})).await.ok()?.ok()?;
+        Some(sent.elapsed())
     }
 }
 

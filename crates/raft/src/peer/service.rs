@@ -20,10 +20,10 @@ use super::codec::{
     append_from_wire, append_reply_to_wire, content_bytes, log_id_to_wire, transfer_from_wire,
     vote_reply_to_wire, vote_request_from_wire,
 };
+use super::generated;
 use super::pool::PeerPool;
 use super::query::QueryHandlerSlot;
 use super::snapshot::install::SnapshotInstaller;
-use super::{generated, snapshot};
 use crate::ephemeral::sync::InstanceSync;
 use crate::integrity::fence::Fence;
 use crate::log::{LogHandle, SpaceLevel};
@@ -120,8 +120,8 @@ fn stopped(error: impl fmt::Display) -> Status {
     Status::unavailable(format!("Raft stopped: {error}"))
 }
 
-/// Converts a failed peer query to the gRPC status `Unimplemented`, which every release uses for
-/// it.
+/// Converts a failed peer query to the gRPC status `Unimplemented`, by which the caller
+/// recognizes a query that this release does not know.
 fn unimplemented(error: impl fmt::Display) -> Status {
     Status::unimplemented(error.to_string())
 }
@@ -272,23 +272,6 @@ impl generated::peer_server::Peer for PeerService {
         // After the last response, yield the rejection that ended the request stream, if any.
         let rejection = stream::once(async move { rejection.get().cloned().map(Err) });
         Ok(Response::new(Box::pin(responses.chain(rejection.filter_map(ready)))))
-    }
-
-    async fn snapshot(
-        &self,
-        request: Request<Streaming<generated::SnapshotPart>>,
-    ) -> RpcResult<generated::SnapshotReply> {
-        self.authenticator.check_caller(Caller::from_request(&request)).await?;
-        self.check_log_exists().await?;
-        let (vote, snapshot) =
-            snapshot::receive(request.into_inner(), self.tasks.host(), &self.replica.snapshots)
-                .await?;
-        self.authenticator.check_open()?;
-        self.fence.check_leader(&vote, snapshot.meta.last_log_id)?;
-        let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        Ok(Response::new(generated::SnapshotReply {
-            vote: Some(super::codec::vote_to_wire(&reply.vote)),
-        }))
     }
 
     async fn put_snapshot(

@@ -3,7 +3,6 @@
 //! total duration.
 
 pub(crate) mod install;
-mod legacy;
 pub(crate) mod receiver;
 mod sender;
 pub(crate) mod transfers;
@@ -18,7 +17,6 @@ use openraft::raft::SnapshotResponse;
 use quorate_core::file_io::{read_range, slow_delete};
 use tonic::{Code, Status};
 
-pub(super) use self::legacy::receive;
 use self::sender::{PutFuture, SnapshotSender};
 use super::codec::{MalformedMessage, log_id_from_wire, log_id_to_wire, vote_to_wire};
 use super::{HANDSHAKE_REQUIRED, PeerConnection, generated};
@@ -105,15 +103,8 @@ pub(super) async fn send(
         let path = snapshot.snapshot.path().to_owned();
         // The open file stays intact until the transfer ends, even if the snapshot is discarded.
         let file = Arc::new(host.run_blocking(move || slow_delete::open(&path)).await??);
-        let mut sender = SnapshotSender::new(&host, Arc::clone(&file), header.clone(), &hold);
-        match sender.run(|message| put_chunk(connection, message)).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                let client =
-                    connection.client().map_err(|error| Status::unavailable(error.to_string()))?;
-                legacy::send(client, &host, file, header, &hold).await
-            }
-            sent => sent,
-        }
+        let mut sender = SnapshotSender::new(&host, file, header.clone(), &hold);
+        sender.run(|message| put_chunk(connection, message)).await
     };
     let sent = tokio::select! {
         biased;

@@ -3,12 +3,10 @@
 //! is never sent to a peer that lacks it. Node certificates can be used in addition or instead.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
-use quorate_core::model::kv::AUTH_LEVEL;
-use quorate_core::store::Store;
 use rustls::client::AlwaysResolvesClientRawPublicKeys;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs::{default_provider, sign::any_eddsa_type};
@@ -162,10 +160,6 @@ pub(crate) struct PeerSecurity {
     connector: TlsConnector,
     server: Arc<ServerConfig>,
     certificates: Option<Certificates>,
-    /// Whether a release without peer TLS created this data directory.
-    predates_tls: bool,
-    /// The store, which provides the feature level. Set once the node has started.
-    store: Arc<OnceLock<Arc<Store>>>,
 }
 
 impl std::fmt::Debug for PeerSecurity {
@@ -183,7 +177,6 @@ impl PeerSecurity {
     pub(crate) fn new(
         secrets: &[String],
         certificates: Option<Certificates>,
-        predates_tls: bool,
     ) -> Result<Self, Error> {
         let provider = Arc::new(default_provider());
         let pairs: Vec<_> =
@@ -210,30 +203,11 @@ impl PeerSecurity {
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(presented)));
         server.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self {
-            connector: Arc::new(client).into(),
-            server: Arc::new(server),
-            certificates,
-            predates_tls,
-            store: Arc::default(),
-        })
+        Ok(Self { connector: Arc::new(client).into(), server: Arc::new(server), certificates })
     }
 
     pub(crate) const fn has_certificates(&self) -> bool {
         self.certificates.is_some()
-    }
-
-    /// Provides the store, from which the cluster's feature level is read.
-    pub(crate) fn set_store(&self, store: &Arc<Store>) {
-        self.store.get_or_init(|| Arc::clone(store));
-    }
-
-    /// Returns whether plaintext connections are allowed, because a member may run a release
-    /// without peer TLS.
-    fn allows_plaintext(&self) -> bool {
-        let level = self.store.get().map_or(0, |store| store.feature_level());
-        let is_strict = self.certificates.as_ref().is_some_and(Certificates::is_required);
-        self.predates_tls && level < AUTH_LEVEL && !is_strict
     }
 
     /// Connects to `HOST:PORT`. `limit` is the timeout of each TCP connection.
@@ -247,9 +221,6 @@ impl PeerSecurity {
     ) -> Result<Stream, PeerConnectError> {
         match self.handshake(address, limit).await {
             Ok(stream) => Ok(Stream::Right(Box::new(stream))),
-            Err(_) if self.allows_plaintext() => {
-                Ok(Stream::Left(PEERS.connect(address, limit).await?))
-            }
             Err(error) if wrong_port::failed_handshake(&error) => Err(PeerConnectError::WrongPort),
             Err(error) if is_tls_error(&error) => Err(PeerConnectError::SecretMismatch),
             Err(error) => Err(error.into()),
@@ -274,8 +245,7 @@ impl PeerSecurity {
         }
     }
 
-    /// Performs the server side of the TLS handshake. Accepts plaintext instead only while a member
-    /// may run a release without peer TLS.
+    /// Performs the server side of the TLS handshake.
     ///
     /// # Errors
     /// [`PeerConnectError`] if the peer fails authentication or the handshake times out.
@@ -283,12 +253,7 @@ impl PeerSecurity {
         let handshake = async {
             let mut first = [0];
             if stream.peek(&mut first).await? > 0 && first != [TLS_HANDSHAKE_BYTE] {
-                let is_allowed = self.allows_plaintext();
-                return if is_allowed {
-                    Ok(Stream::Left(stream))
-                } else {
-                    Err(PeerConnectError::SecretMismatch)
-                };
+                return Err(PeerConnectError::SecretMismatch);
             }
             let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
             let types = hello.client_hello().server_cert_types();

@@ -21,7 +21,7 @@ pub(crate) const REMEDY: &str =
     "use the node's peer port (default 7848), not its HTTP or client gRPC port";
 
 /// Returns the gRPC error for a call to an address that is not a peer port. Its code is not
-/// `Unimplemented`, which callers treat as a response from an older release.
+/// `Unimplemented`, which callers treat as a peer's response to an unknown query.
 pub(crate) fn status() -> Status {
     Status::unavailable(MESSAGE)
 }

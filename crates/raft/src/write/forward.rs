@@ -167,7 +167,6 @@ pub(crate) fn rejection_to_wire(sequence: u64, error: AttemptError) -> generated
         AttemptError::NoSpace(ExhaustedResource::FileDescriptors) => generated::Refusal::NoFiles,
         AttemptError::OverQuota(QuotaUsage { used_bytes, quota_bytes }) => {
             over_quota = Some(generated::OverQuota { used_bytes, quota_bytes });
-            // An earlier release would retry after an unknown reason, and then report "no leader".
             generated::Refusal::DiskFull
         }
         AttemptError::Overloaded => generated::Refusal::Overloaded,

@@ -252,9 +252,8 @@ impl Proposer {
             WriteCapacity::Elsewhere => return Err(AttemptError::NotLeader),
             WriteCapacity::Nowhere(resource) => return Err(AttemptError::NoSpace(resource)),
         }
+        // Do not trust the follower's check: such an entry would block all later ones.
         if command.len() > MAX_COMMAND_BYTES {
-            // Only a follower of an earlier release forwards an oversized proposal, because it does
-            // not check the size itself.
             return Err(AttemptError::Overloaded);
         }
         // Also require a majority. A leader whose Raft task is blocked on the disk still reports

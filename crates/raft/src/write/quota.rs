@@ -111,19 +111,19 @@ impl DataQuota {
             node_id: *id,
             quota_bytes: limits.quota_bytes,
             history_index_bytes: limits.history_index_bytes,
-            instance_bytes: Some(limits.instance_bytes),
+            instance_bytes: limits.instance_bytes,
         };
         self.known.lock().by_node.iter().map(to_wire).collect()
     }
 
-    /// Records a peer's [`Self::report`], which is empty if it runs an earlier release. Its values
-    /// for other nodes may be outdated, so they only fill gaps.
+    /// Records a peer's [`Self::report`]. Its values for other nodes may be outdated, so they only
+    /// fill gaps.
     pub(crate) fn observe(&self, peer: NodeId, report: &[generated::NodeLimits]) {
         let by_node = &mut self.known.lock().by_node;
         for &limits in report {
-            let generated::NodeLimits { node_id, quota_bytes, history_index_bytes, .. } = limits;
+            let generated::NodeLimits { node_id, quota_bytes, history_index_bytes, instance_bytes } =
+                limits;
             if (node_id == peer && peer != self.id) || !by_node.contains_key(&node_id) {
-                let instance_bytes = limits.instance_bytes.unwrap_or(u64::MAX);
                 let limits = DataLimits { quota_bytes, history_index_bytes, instance_bytes };
                 by_node.insert(node_id, limits);
             }

@@ -228,7 +228,6 @@ fn longest_block(file: &[u8]) -> usize {
     longest
 }
 
-/// No block may exceed `BLOCK_BYTES`, because earlier releases reject larger ones.
 #[test]
 fn blocks_stay_within_limit_at_any_row_offset() {
     // These sizes give the second row a length prefix of two, three and four bytes.

@@ -32,18 +32,11 @@ pub(super) async fn forward(
             Some(generated::administer_reply::Result::Moved(_)) | None => ChangeOutcome::NotLeader,
         },
         Ok(Err(status)) => {
-            use tonic::Code::{FailedPrecondition, Unauthenticated, Unimplemented};
-            let code = status.code();
-            if matches!(code, FailedPrecondition | Unauthenticated) {
+            use tonic::Code::{FailedPrecondition, Unauthenticated};
+            if matches!(status.code(), FailedPrecondition | Unauthenticated) {
                 // The receiver rejected the call without starting the change, so it is safe to
                 // retry.
                 ChangeOutcome::NotLeader
-            } else if code == Unimplemented {
-                ChangeOutcome::Rejected(
-                    "the leader runs release 0.1, which cannot change the membership: \
-                     upgrade it first"
-                        .to_owned(),
-                )
             } else {
                 ChangeOutcome::Unknown(status.message().to_owned())
             }

@@ -15,7 +15,7 @@ use crate::membership::incarnations::{Incarnation, PeerHello};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
 use crate::peer::{Credentials, client, generated, wrong_port};
-use crate::types::{LogId, Member, NodeId, log_id};
+use crate::types::{LogId, Member, NodeId};
 use crate::write::quota::DataQuota;
 
 /// Maximum number of addresses of calling peers that are queued for a handshake.
@@ -100,8 +100,7 @@ impl LocalNode {
         let is_plaintext =
             self.credentials.security.is_none() && !self.credentials.host.is_simulated();
         let may_be_http = is_plaintext && status.code() != tonic::Code::Unauthenticated;
-        // Every release implements the hello RPC on its peer port, so `Unimplemented` means that
-        // this is some other gRPC port.
+        // `Unimplemented` means that this is some other gRPC port.
         let is_wrong_port = status.code() == tonic::Code::Unimplemented
             || (may_be_http && wrong_port::serves_http(address, deadline - Instant::now()).await);
         if is_wrong_port { wrong_port::status() } else { status }
@@ -135,31 +134,15 @@ pub(crate) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy
 pub(crate) fn peer_hello_from_wire(
     id: NodeId,
     member: Option<generated::Member>,
-    incarnation: Option<generated::Run>,
+    run: Option<generated::Run>,
     release: String,
     feature_level: u32,
 ) -> PeerHello {
-    let last = incarnation.and_then(|incarnation| incarnation.last).map(log_id_from_wire);
-    let lost_entries = incarnation.is_some_and(|incarnation| incarnation.lost_entries);
-    let incarnation = incarnation
-        .map(|incarnation| Incarnation { starts: incarnation.starts, nonce: incarnation.nonce });
+    let generated::Run { starts, nonce, last, lost_entries } = run.unwrap_or_default();
+    let incarnation = Incarnation { starts, nonce };
+    let last = last.map(log_id_from_wire);
     let member = member_from_wire(member);
-    let feature_level = feature_level.max(1);
     PeerHello { id, incarnation, last, lost_entries, member, release, feature_level }
-}
-
-/// Returns the last entry that the responding node has applied, or a lower bound of it.
-pub(super) fn applied_from_wire(reply: &generated::HelloReply) -> Option<LogId> {
-    if let Some(applied) = reply.applied {
-        return Some(log_id_from_wire(applied));
-    }
-    // Releases up to 0.7.0 report only the revision. Take the last term in which the process has
-    // applied an entry. If it has applied none, its state may still cover the log that it started with.
-    let index = reply.clocks?.applied?.checked_sub(1)?;
-    match reply.term_starts.last() {
-        Some(start) => Some(log_id(start.term, index)),
-        None => reply.run?.last.filter(|last| last.index <= index).map(log_id_from_wire),
-    }
 }
 
 /// The state of this process's handshakes.
@@ -211,9 +194,9 @@ impl Handshakes {
     }
 
     /// Returns whether this node has completed a handshake with this process of peer `id`, which
-    /// gave the peer the chance to reject this node. True if the peer reports no incarnation.
-    pub(crate) fn is_completed(&self, id: NodeId, incarnation: Option<Incarnation>) -> bool {
-        incarnation.is_none_or(|incarnation| self.completed_with(id) == Some(incarnation))
+    /// gave the peer the chance to reject this node.
+    pub(crate) fn is_completed(&self, id: NodeId, incarnation: Incarnation) -> bool {
+        self.completed_with(id) == Some(incarnation)
     }
 
     /// Returns the process of peer `id` with which this node last completed a handshake.
@@ -284,32 +267,5 @@ impl Handshakes {
             rejection.get_or_insert(reason);
             is_first
         });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the response of 0.7.0 at a revision, if its log ended with entry 10 of term 3 at its
-    /// start.
-    fn earlier_reply(revision: u64, term_starts: &[LogId]) -> generated::HelloReply {
-        let last = Some(log_id_to_wire(&log_id(3, 10)));
-        generated::HelloReply {
-            run: Some(generated::Run { last, ..Default::default() }),
-            clocks: Some(generated::Clocks { applied: Some(revision), ..Default::default() }),
-            term_starts: term_starts.iter().map(log_id_to_wire).collect(),
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn applied_entry_of_earlier_release_is_derived_but_never_overstated() {
-        let running = earlier_reply(21, &[log_id(3, 9), log_id(5, 11)]);
-        assert_eq!(applied_from_wire(&running), Some(log_id(5, 20)));
-        assert_eq!(applied_from_wire(&earlier_reply(11, &[])), Some(log_id(3, 10)));
-        assert_eq!(applied_from_wire(&earlier_reply(10, &[])), None, "entry 10 is not committed");
-        assert_eq!(applied_from_wire(&earlier_reply(0, &[])), None);
-        assert_eq!(applied_from_wire(&generated::HelloReply::default()), None);
     }
 }

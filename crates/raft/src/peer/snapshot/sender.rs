@@ -35,9 +35,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Bounds of the pause after the peer reports a full disk. The minimum normally applies: the next
 /// write may need the peer for a quorum, and a retry is cheap because a peer without space rejects
-/// the first chunk. Earlier releases instead accept chunks until the disk is full and then discard
-/// them. When that happens repeatedly, the pause lasts as long as the discarded chunks took to
-/// send.
+/// the first chunk. A peer whose disk fills up during the transfer discards its chunks. When that
+/// happens repeatedly, the pause lasts as long as the discarded chunks took to send.
 const MIN_FULL_PAUSE: Duration = Duration::from_millis(250);
 const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 
@@ -82,8 +81,7 @@ impl<'a> SnapshotSender<'a> {
     /// [`STALL_TIMEOUT`] without progress, which also limits the installation.
     ///
     /// # Errors
-    /// `Unimplemented` if the peer does not support chunked transfers. Any other status means that
-    /// the transfer stalled, or that the sent or the received file was damaged.
+    /// The transfer stalled, or the sent or the received file was damaged.
     pub(super) async fn run(
         &mut self,
         mut put: impl FnMut(generated::SnapshotPut) -> PutFuture,
@@ -118,7 +116,7 @@ impl<'a> SnapshotSender<'a> {
                         last_progress = Instant::now();
                         pause = INITIAL_BACKOFF;
                         transfer_time += sent_at.elapsed();
-                        self.hold.last_progress();
+                        self.hold.record_progress();
                     }
                     if is_query || self.peer_prefix.bytes > before {
                         continue;
@@ -221,5 +219,5 @@ impl<'a> SnapshotSender<'a> {
 
 /// Returns whether a retry would fail in the same way.
 const fn is_permanent(code: Code) -> bool {
-    matches!(code, Code::Unimplemented | Code::DataLoss | Code::InvalidArgument)
+    matches!(code, Code::DataLoss | Code::InvalidArgument)
 }

@@ -58,7 +58,7 @@ pub(super) struct LogRetentionGuard(Arc<TransferProgress>);
 
 impl LogRetentionGuard {
     /// Records that the peer accepted a chunk.
-    pub(super) fn last_progress(&self) {
+    pub(super) fn record_progress(&self) {
         self.0.last_progress.lock().replace(Instant::now());
     }
 
@@ -151,17 +151,17 @@ mod tests {
         assert_eq!(transfers.purge_limit(200, last_index_before), 200);
         let long = transfers.begin(1, 500, 600);
         assert_eq!(transfers.purge_limit(400, last_index_before), 400);
-        long.last_progress();
+        long.record_progress();
         assert_eq!(transfers.purge_limit(990, last_index_before), 500);
         assert_eq!(transfers.purge_limit(400, last_index_before), 400);
         let short = transfers.begin(2, 300, 400);
-        short.last_progress();
+        short.record_progress();
         assert_eq!(transfers.purge_limit(990, last_index_before), 500);
         assert_eq!((long.is_outdated(), short.is_outdated()), (false, true));
         // The same node gets a second snapshot. Dropping the first transfer's guard does not affect
         // the second.
         let next = transfers.begin(1, 900, 600);
-        next.last_progress();
+        next.record_progress();
         drop(long);
         assert_eq!(transfers.purge_limit(990, last_index_before), 600);
         drop((next, short));
@@ -189,7 +189,7 @@ mod tests {
         let transfers = SnapshotTransfers::default();
         let hold = transfers.begin(1, 500, 10_000);
         let purged = || transfers.purge_limit(990, |_| None);
-        hold.last_progress();
+        hold.record_progress();
         tokio::time::advance(STALL_TIMEOUT / 2).await;
         assert_eq!((purged(), hold.is_outdated()), (500, false));
         tokio::time::advance(STALL_TIMEOUT / 2).await;

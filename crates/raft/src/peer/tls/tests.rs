@@ -13,7 +13,7 @@ use super::*;
 
 fn security(secrets: &str) -> PeerSecurity {
     let secrets: Vec<_> = secrets.split(' ').map(str::to_owned).collect();
-    PeerSecurity::new(&secrets, None, false).unwrap()
+    PeerSecurity::new(&secrets, None).unwrap()
 }
 
 /// Connects two nodes, and returns the client's and the server's result.
@@ -69,25 +69,13 @@ async fn secret_mismatch_is_distinguished_from_network_error() {
 }
 
 #[tokio::test]
-async fn plaintext_is_accepted_only_in_older_clusters() {
-    for (predates_tls, level, want) in [(false, 0, false), (true, 5, true), (true, 7, false)] {
-        let security = PeerSecurity::new(&["secret".to_owned()], None, predates_tls).unwrap();
-        let store = Store::default();
-        let command = quorate_core::command::Command::RaiseLevel { level };
-        let proposal = quorate_core::command::Proposal {
-            id: Default::default(),
-            time: Default::default(),
-            command,
-        };
-        store.apply().proposal(quorate_core::time::Revision(1), &proposal);
-        security.set_store(&Arc::new(store));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        client.write_all(b"PRI * HTTP/2.0").await.unwrap();
-        let (stream, _) = listener.accept().await.unwrap();
-        let accepted = security.accept(stream).await;
-        assert_eq!(matches!(accepted, Ok(Stream::Left(_))), want, "{predates_tls} {level}");
-    }
+async fn plaintext_is_rejected() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    client.write_all(b"PRI * HTTP/2.0").await.unwrap();
+    let (stream, _) = listener.accept().await.unwrap();
+    let accepted = security("secret").accept(stream).await;
+    assert!(matches!(accepted, Err(PeerConnectError::SecretMismatch)), "{accepted:?}");
 }
 
 fn fixture(name: &str) -> (CertificateDer<'static>, CertifiedKey) {
@@ -137,7 +125,7 @@ async fn certificates_replace_secret_without_downtime() {
             let (authority, own) = fixture("node");
             Certificates::new(own, &[authority], is_required).unwrap()
         });
-        PeerSecurity::new(&["same".to_owned()], certificates, false).unwrap()
+        PeerSecurity::new(&["same".to_owned()], certificates).unwrap()
     };
     for (one, other, connects) in [
         (None, Some(false), true),

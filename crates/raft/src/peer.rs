@@ -7,7 +7,8 @@
 //!
 //! - `client`, `pool`, `connector`, `control_connection`, `listen`: outgoing and incoming
 //!   connections.
-//! - `tls`, [`certificates`], `authenticate`, [`gate`]: encryption and peer authentication.
+//! - `tls`, [`certificates`], `authenticate`, [`gate`], `release_check`: encryption, and the
+//!   decision which peers to accept.
 //! - `heartbeat`, `latency_monitor`, `round_trips`, `append_timeout`, `apply_backlog`,
 //!   `stall_guard`: pacing and timeouts.
 //! - `snapshot`, [`query`]: snapshot transfer, and the server's queries to other nodes.
@@ -27,6 +28,7 @@ pub(crate) mod latency_monitor;
 pub(crate) mod listen;
 pub(crate) mod pool;
 pub mod query;
+pub(crate) mod release_check;
 mod round_trips;
 pub(crate) mod service;
 pub(crate) mod snapshot;

@@ -1,5 +1,7 @@
 //! Asks other nodes which cluster they belong to, from a process that is not a node.
 
+use std::sync::Arc;
+
 use crate::membership::handshake::state::explain_failed_hello;
 use crate::membership::incarnations::Incarnation;
 use crate::node::settings::NodeSettings;
@@ -34,6 +36,7 @@ impl PeerProbe {
             address: settings.local_member.peer.as_str().into(),
             secrets: settings.secrets.clone().into(),
             security: security.transpose().map_err(StartError::Secret)?,
+            releases: Arc::default(),
             host: settings.host.clone(),
             timing: Timing { heartbeat, election_min, election_max },
         }))

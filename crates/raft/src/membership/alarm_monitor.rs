@@ -142,10 +142,16 @@ impl MemberMonitor {
             self.replica.clock.expire_wall_clocks();
         }
         let latency = latency_alarm(&self.peers);
-        // If high latency or divergence explains the missing leader, raise only the alarm that
-        // names the cause.
-        let is_unexplained =
-            is_leaderless && latency.is_none() && self.fence.divergence().is_none();
+        let has_unsupported_voter = unreachable.clone().filter(|it| it.is_voter).any(|it| {
+            let address = self.peers.address_of(it.id, &it.member.peer);
+            self.peer_statuses.get(&address).unsupported.is_some()
+        });
+        // If high latency, divergence or a voter's release explains the missing leader, raise only
+        // the alarm that names the cause.
+        let is_unexplained = is_leaderless
+            && latency.is_none()
+            && self.fence.divergence().is_none()
+            && !has_unsupported_voter;
         self.alarms.set(AlarmKind::Latency, latency, LATENCY_ALARM_DELAY);
         let alarm = is_unexplained.then(|| {
             let mut addresses = Vec::new();
@@ -177,11 +183,14 @@ impl MemberMonitor {
             return;
         }
         self.check_learners(&members);
-        // Skip a member if a different node responds at its address. Another alarm covers that
-        // case.
+        // Skip a member if a different node or an unsupported release responds at its address. Other
+        // alarms cover those cases.
         let unreachable: BTreeMap<_, _> = unreachable
             .map(|it| (it.id, self.peers.address_of(it.id, &it.member.peer)))
-            .filter(|(_, address)| !self.peer_statuses.get(address).is_reachable)
+            .filter(|(_, address)| {
+                let status = self.peer_statuses.get(address);
+                !status.is_reachable && status.unsupported.is_none()
+            })
             .collect();
         self.alarms.clear_matching(
             |it| matches!(it, AlarmKind::MemberUnreachable(id) if !unreachable.contains_key(id)),

@@ -130,6 +130,7 @@ impl Bootstrapper {
             }
             if matches!(step, BootstrapStep::PeersUnreachable(_) | BootstrapStep::WaitToJoin) {
                 rejected = self.wrong_port_alarm().or_else(|| self.closed_peer_alarm());
+                rejected = rejected.or_else(|| self.unsupported_peer_alarm());
             }
             let is_ordinary = rejected.is_none()
                 && (leaderless.is_some()
@@ -174,6 +175,12 @@ impl Bootstrapper {
         let peer = self.local.peers.iter().find(|it| self.peer_statuses.get(it).requires_secret)?;
         let condition = format!("this node is not ready: {peer} rejected it");
         Some(Alarm::new(condition, PeersClosed::SecretRequired.to_string()))
+    }
+
+    /// Returns an alarm if a node in the `peers` setting runs an unsupported release.
+    fn unsupported_peer_alarm(&self) -> Option<Alarm> {
+        let peer = self.local.peers.iter().find_map(|it| self.peer_statuses.get(it).unsupported)?;
+        Some(peer.alarm())
     }
 
     async fn step(&self) -> BootstrapStep {

@@ -20,6 +20,7 @@ use super::conflict::state::ConflictState;
 use super::current_leader::Leadership;
 use super::handshake_results::{PeerInfo, PeerStatuses};
 use super::incarnations::{Admission, HandshakeRejection, PeerHello};
+use super::level_reports::LevelReport;
 use crate::ephemeral::wait::InstanceWait;
 use crate::integrity::fence::{AppliedByPeer, Fence};
 use crate::node::alarms::Alarm;
@@ -33,6 +34,7 @@ use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_to_wire};
 use crate::peer::gate::{PeerGate, PeersClosed};
 use crate::peer::generated;
 use crate::peer::pool::PeerPool;
+use crate::peer::release_check::UnsupportedPeer;
 use crate::types::{LogId, NodeId, log_id};
 
 /// Timeout of the hello RPC that checks whether a restarted peer's previous process is still
@@ -43,7 +45,8 @@ const PREDECESSOR_TIMEOUT: Duration = Duration::from_millis(600);
 #[derive(Debug)]
 pub(super) enum HelloOutcome {
     Admitted(NodeId),
-    /// A member responded but failed the identity check, so it must not take part in the cluster.
+    /// A node responded but failed the identity or release check, so it must not take part in the
+    /// cluster.
     Rejected(NodeId, Alarm),
     /// No member of this cluster responded at the address, or the member rejected this node.
     Absent,
@@ -107,9 +110,11 @@ impl Handshaker {
         let applied = self.applied().filter(|_| self.fence.divergence().is_none());
         let reply = self.local.hello(cluster, applied, address).await;
         self.peer_statuses.record_hello(address, &reply);
+        if let Some((id, report)) = LevelReport::from_hello(&reply) {
+            let members = self.peers.stored_membership();
+            self.peers.levels.record(id, report, |id| members.membership().get_node(id).is_some());
+        }
         let reply = reply?;
-        let members = self.peers.stored_membership();
-        self.peers.levels.record(&reply, |id| members.membership().get_node(id).is_some());
         if let Some(clocks) =
             reply.clocks.filter(|_| cluster.is_some() && reply.cluster_id == cluster)
         {
@@ -285,7 +290,11 @@ impl Handshaker {
     pub(super) async fn probe(&self, address: String) -> (String, HelloOutcome) {
         let result = match (self.hello(&address).await, self.shared_cluster()) {
             (Ok(reply), Some(cluster)) => self.check_reply(reply, cluster).await,
-            (Err(_), _) | (_, None) => HelloOutcome::Absent,
+            (Err(status), _) => match UnsupportedPeer::from_status(&status) {
+                Some(peer) => HelloOutcome::Rejected(peer.0.id, peer.alarm()),
+                None => HelloOutcome::Absent,
+            },
+            (Ok(_), None) => HelloOutcome::Absent,
         };
         (address, result)
     }

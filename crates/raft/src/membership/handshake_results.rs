@@ -10,6 +10,7 @@ use quorate_core::time::Revision;
 use tokio::time::Instant;
 
 use super::handshake::state::root_cause;
+use crate::peer::release_check::UnsupportedPeer;
 use crate::peer::{generated, wrong_port};
 use crate::types::NodeId;
 
@@ -65,6 +66,8 @@ pub(crate) struct PeerStatus {
     pub(crate) is_wrong_port: bool,
     /// Whether the last hello RPC reached a node that accepts no peers without a cluster secret.
     pub(crate) requires_secret: bool,
+    /// The node that responded to the last hello RPC, if its release is unsupported.
+    pub(crate) unsupported: Option<UnsupportedPeer>,
 }
 
 /// A caller with a different cluster secret.
@@ -105,6 +108,8 @@ impl PeerStatuses {
         peer_status.requires_secret =
             reply.as_ref().is_err_and(|status| status.code() == tonic::Code::PermissionDenied);
         peer_status.is_wrong_port = reply.as_ref().is_err_and(wrong_port::is_cause_of);
+        peer_status.unsupported =
+            reply.as_ref().err().and_then(UnsupportedPeer::from_status).cloned();
         if let Ok(reply) = reply {
             peer_status.peer_info = Some(PeerInfo::from(reply));
             peer_status.awaits_instances = reply.awaits_instances;

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use tonic::Status;
 
 use crate::peer::generated::HelloReply;
+use crate::peer::release_check::UnsupportedPeer;
 use crate::types::NodeId;
 
 /// Number of reports at which those of non-members are dropped. They are not dropped at once,
@@ -20,9 +22,18 @@ pub(crate) struct LevelReport {
     pub(crate) holds: bool,
 }
 
-impl From<&HelloReply> for LevelReport {
-    fn from(reply: &HelloReply) -> Self {
-        Self { supported: reply.feature_level.max(1), holds: reply.holds_level }
+impl LevelReport {
+    /// Returns the report in the result of a hello RPC, with the ID of the node that responded. A node
+    /// whose release is unsupported has a report too.
+    pub(crate) fn from_hello(result: &Result<HelloReply, Status>) -> Option<(NodeId, Self)> {
+        let (id, level, holds) = match result {
+            Ok(reply) => (reply.node_id, reply.feature_level, reply.holds_level),
+            Err(status) => {
+                let UnsupportedPeer(peer) = UnsupportedPeer::from_status(status)?;
+                (peer.id, peer.feature_level, false)
+            }
+        };
+        Some((id, Self { supported: level, holds }))
     }
 }
 
@@ -32,12 +43,17 @@ impl From<&HelloReply> for LevelReport {
 pub(crate) struct LevelReports(Mutex<BTreeMap<NodeId, LevelReport>>);
 
 impl LevelReports {
-    pub(crate) fn record(&self, reply: &HelloReply, is_member: impl Fn(&NodeId) -> bool) {
+    pub(crate) fn record(
+        &self,
+        id: NodeId,
+        report: LevelReport,
+        is_member: impl Fn(&NodeId) -> bool,
+    ) {
         let mut reports = self.0.lock();
         if reports.len() >= MAX_REPORTS {
             reports.retain(|id, _| is_member(id));
         }
-        reports.insert(reply.node_id, reply.into());
+        reports.insert(id, report);
     }
 
     pub(crate) fn get(&self, id: NodeId) -> Option<LevelReport> {

@@ -78,7 +78,7 @@ pub enum AlarmKind {
     /// A member responds, but its ephemeral instances do not arrive.
     InstanceTransfer(NodeId),
     /// A member failed the handshake's identity check, for example because its data directory is a
-    /// copy.
+    /// copy, or runs an unsupported release.
     MemberRejected(NodeId),
     /// This learner has the address of a lost voter, and needs an operator to replace that voter.
     Learner(NodeId),

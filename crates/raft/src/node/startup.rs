@@ -177,6 +177,7 @@ fn credentials(settings: &NodeSettings, identity: &Identity) -> Result<Credentia
         address: settings.local_member.peer.as_str().into(),
         secrets: settings.secrets.clone().into(),
         security: security.transpose().map_err(StartError::Secret)?,
+        releases: Arc::default(),
         host: settings.host.clone(),
         timing: Timing { heartbeat, election_min, election_max },
     })

@@ -9,10 +9,11 @@ use tonic::{Request, Status};
 
 use super::gate::PeerGate;
 use super::pool::PeerPool;
+use super::release_check::PeerRelease;
 use super::tls::PeerSecurity;
 use super::{
     ADDRESS_KEY, CLUSTER_KEY, FROM_KEY, HANDSHAKE_REQUIRED, INCARNATION_KEY, SECRET_KEY, TO_KEY,
-    WRONG_RECIPIENT, WRONG_SECRET,
+    WRONG_RECIPIENT, WRONG_SECRET, generated,
 };
 use crate::membership::handshake::state::{Handshakes, LocalNode};
 use crate::membership::handshake_results::{PeerStatuses, UnauthenticatedPeer};
@@ -104,13 +105,29 @@ impl PeerAuthenticator {
             .ok_or_else(|| Status::unauthenticated("the request has no sender node ID"))
     }
 
-    /// Checks the cluster secret, and that the call is addressed to this node's ID. Returns the
-    /// caller's node ID.
+    /// Checks the release that a node names in a hello or join request. A caller without addresses is
+    /// a command, such as `quorate cluster recover`, and names none.
+    pub(super) fn check_release(
+        &self,
+        id: NodeId,
+        member: Option<&generated::Member>,
+        release: &str,
+        feature_level: u32,
+    ) -> Result<(), Status> {
+        let Some(member) = member else { return Ok(()) };
+        let address = member.peer.clone();
+        let peer = PeerRelease { id, address, release: release.to_owned(), feature_level };
+        Ok(self.local.credentials.releases.admit(peer)?)
+    }
+
+    /// Checks the cluster secret, the caller's release, and that the call is addressed to this node's
+    /// ID. Returns the caller's node ID.
     pub(super) fn check_recipient(&self, caller: Caller<'_>) -> Result<NodeId, Status> {
         let from = self.check_secret(caller)?;
         if hex(caller.metadata, TO_KEY) != Some(self.id) {
             return Err(Status::failed_precondition(WRONG_RECIPIENT));
         }
+        self.local.credentials.releases.check(from)?;
         Ok(from)
     }
 

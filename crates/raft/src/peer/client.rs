@@ -10,6 +10,7 @@ use tonic::transport::Endpoint;
 
 use super::connector::{Dialer, PeerChannel, PeerTransport};
 use super::generated::peer_client::PeerClient;
+use super::release_check::ReleaseCheck;
 use super::tls::PeerSecurity;
 use super::{
     ADDRESS_KEY, CLUSTER_KEY, CONNECTION_WINDOW_BYTES, FROM_KEY, INCARNATION_KEY,
@@ -36,6 +37,7 @@ pub(crate) struct Credentials {
     pub(crate) secrets: Arc<[String]>,
     /// The TLS configuration, or `None` without a cluster secret.
     pub(crate) security: Option<PeerSecurity>,
+    pub(crate) releases: Arc<ReleaseCheck>,
     pub(crate) host: Host,
     pub(crate) timing: Timing,
 }
@@ -47,9 +49,14 @@ impl Credentials {
     }
 }
 
-/// An interceptor that adds this node's metadata to each call.
+/// An interceptor that adds this node's metadata to each call, unless the recipient's release is
+/// unsupported.
 #[derive(Debug, Clone)]
-pub(crate) struct MetadataInterceptor(Vec<(&'static str, MetadataValue<Ascii>)>);
+pub(crate) struct MetadataInterceptor {
+    pairs: Vec<(&'static str, MetadataValue<Ascii>)>,
+    to: Option<NodeId>,
+    releases: Arc<ReleaseCheck>,
+}
 
 impl MetadataInterceptor {
     fn new(credentials: &Credentials, cluster: Option<u64>, to: Option<NodeId>) -> Self {
@@ -78,7 +85,7 @@ impl MetadataInterceptor {
             secret.set_sensitive(true);
             pairs.push((SECRET_KEY, secret));
         }
-        Self(pairs)
+        Self { pairs, to, releases: Arc::clone(&credentials.releases) }
     }
 }
 
@@ -87,7 +94,10 @@ impl Interceptor for MetadataInterceptor {
         &mut self,
         mut request: tonic::Request<()>,
     ) -> Result<tonic::Request<()>, tonic::Status> {
-        for (key, value) in &self.0 {
+        if let Some(to) = self.to {
+            self.releases.check(to)?;
+        }
+        for (key, value) in &self.pairs {
             request.metadata_mut().insert(*key, value.clone());
         }
         Ok(request)

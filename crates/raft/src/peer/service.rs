@@ -148,6 +148,9 @@ impl generated::peer_server::Peer for PeerService {
         request: Request<generated::HelloRequest>,
     ) -> RpcResult<generated::HelloReply> {
         self.authenticator.check_secret(Caller::from_request(&request))?;
+        let generated::HelloRequest { node_id, member, release, feature_level, .. } =
+            request.get_ref();
+        self.authenticator.check_release(*node_id, member.as_ref(), release, *feature_level)?;
         Ok(Response::new(self.handlers.handshaker.hello_reply(request.into_inner()).await))
     }
 
@@ -329,6 +332,9 @@ impl generated::peer_server::Peer for PeerService {
         request: Request<generated::JoinRequest>,
     ) -> RpcResult<generated::JoinReply> {
         self.authenticator.check_secret(Caller::from_request(&request))?;
+        let generated::JoinRequest { node_id, member, release, feature_level, .. } =
+            request.get_ref();
+        self.authenticator.check_release(*node_id, member.as_ref(), release, *feature_level)?;
         Ok(Response::new(self.handlers.joins.handle(request.into_inner()).await))
     }
 

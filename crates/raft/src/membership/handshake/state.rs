@@ -14,6 +14,7 @@ use crate::encryption::keyring::Keyring;
 use crate::membership::incarnations::{Incarnation, PeerHello};
 use crate::node::version::{FEATURE_LEVEL, RELEASE};
 use crate::peer::codec::{log_id_from_wire, log_id_to_wire, member_from_wire, member_to_wire};
+use crate::peer::release_check::{PeerRelease, UnsupportedPeer};
 use crate::peer::{Credentials, client, generated, wrong_port};
 use crate::types::{LogId, Member, NodeId};
 use crate::write::quota::DataQuota;
@@ -59,7 +60,7 @@ impl LocalNode {
     }
 
     /// Calls the hello RPC at a peer address, presenting this node's identity and its last applied
-    /// entry.
+    /// entry. Fails if the peer's release is unsupported.
     pub(crate) async fn hello(
         &self,
         cluster_id: Option<u64>,
@@ -81,7 +82,16 @@ impl LocalNode {
             .map_err(|error| tonic::Status::invalid_argument(error.to_string()))?;
         let deadline = Instant::now() + self.credentials.timing.hello_timeout();
         match timeout_at(deadline, client.hello(request)).await {
-            Ok(Ok(reply)) => Ok(reply.into_inner()),
+            Ok(Ok(reply)) => {
+                let reply = reply.into_inner();
+                self.credentials.releases.admit(PeerRelease {
+                    id: reply.node_id,
+                    address: address.to_owned(),
+                    release: reply.release.clone(),
+                    feature_level: reply.feature_level,
+                })?;
+                Ok(reply)
+            }
             Ok(Err(status)) => Err(self.diagnose(address, status, deadline).await),
             Err(_) => Err(tonic::Status::deadline_exceeded("request timed out")),
         }
@@ -117,7 +127,9 @@ pub(crate) fn root_cause(status: &tonic::Status) -> String {
 /// if the node is unreachable.
 pub(crate) fn explain_failed_hello(address: &str, status: &tonic::Status, remedy: &str) -> String {
     let use_peer_port = wrong_port::REMEDY;
-    if wrong_port::is_cause_of(status) {
+    if let Some(peer) = UnsupportedPeer::from_status(status) {
+        peer.to_string()
+    } else if wrong_port::is_cause_of(status) {
         format!("{address} is not a peer port: {use_peer_port}")
     } else if status.code() == tonic::Code::Unauthenticated {
         format!(

@@ -57,6 +57,7 @@ async fn start(settings: NodeSettings) -> (Node, impl Fn(&Node) -> Client) {
         address: "".into(),
         secrets: Vec::new().into(),
         security: None,
+        releases: Default::default(),
         host: Host::default(),
         timing: TIMING,
     };

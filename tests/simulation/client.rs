@@ -168,6 +168,7 @@ fn check_write_result(
             | ProposeError::Overloaded { .. }
             | ProposeError::TooLarge { .. }
             | ProposeError::OverQuota { .. }
+            | ProposeError::FeatureLevel { .. }
             | ProposeError::DiskFull
             | ProposeError::TooManyOpenFiles,
         ) => Outcome::Rejected,

@@ -4,22 +4,13 @@
 use crate::content::Md5;
 use crate::key::GroupKey;
 pub use crate::model::config::{ChangeItem, ConfigMetadata, Publish, Remove};
-use crate::model::gray::GrayRule;
 pub use crate::model::gray::{PublishGray, RemoveGray};
-use crate::model::history::NAMESPACE_FLOOR_LEVEL;
 pub use crate::model::history::TrimHistory;
-use crate::model::kv::{self, KvOp};
+use crate::model::kv::KvOp;
 pub use crate::model::namespace::{RemoveNamespace, SetNamespace};
-pub use crate::model::transaction::{
-    ExpectedPolicy, ExpectedRevision, GrayChange, TRANSACTION_LEVEL, Transaction,
-};
+pub use crate::model::transaction::{ExpectedPolicy, ExpectedRevision, GrayChange, Transaction};
 pub use crate::proposal::{Cause, ExpectedMd5, Outcome, Presence, ProposalId, Reply, WriteSource};
 use crate::time::Timestamp;
-
-/// Minimum feature level at which a publish can keep the stored content type.
-pub const KEEP_TYPE_LEVEL: u32 = 7;
-/// Minimum feature level at which a write can have a note, the author's reason for the change.
-pub const NOTE_LEVEL: u32 = 8;
 
 /// A replicated write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,100 +19,45 @@ pub enum Command {
     Publish(Publish),
     /// Removes a config.
     Remove(Remove),
-    /// Raises the cluster's feature level. Requires feature level 2.
+    /// Raises the cluster's feature level.
     RaiseLevel {
         /// The new level. A value below the current level has no effect.
         level: u32,
     },
     /// Bootstraps a new cluster: sets its first feature level and records that no auth mode has
     /// been chosen. If the cluster already has a feature level, or was in use without one, only
-    /// raises the level. Requires feature level 7.
+    /// raises the level.
     Bootstrap {
         /// The initial feature level.
         level: u32,
     },
-    /// Records node IDs that must never rejoin. Requires feature level 2.
+    /// Records node IDs that must never rejoin.
     RetireNodes {
         /// The retired node IDs.
         nodes: Vec<u64>,
     },
     /// Changes no data, but makes each replica record its state hash at this revision, so that
-    /// replicas can be compared. Requires feature level 2.
+    /// replicas can be compared.
     Checkpoint,
-    /// Publishes a gray release. Requires feature level 3.
+    /// Publishes a gray release.
     PublishGray(PublishGray),
-    /// Removes a gray release. Requires feature level 3.
+    /// Removes a gray release.
     RemoveGray(RemoveGray),
-    /// Creates or updates a namespace. Requires feature level 3.
+    /// Creates or updates a namespace.
     SetNamespace(SetNamespace),
-    /// Removes a namespace. Requires feature level 3.
+    /// Removes a namespace.
     RemoveNamespace(RemoveNamespace),
-    /// Removes old history entries. Requires feature level 3.
+    /// Removes old history entries.
     TrimHistory(TrimHistory),
     /// Removes the history entries with these IDs, each only if it is by then the oldest of its
-    /// config. Requires feature level 11.
+    /// config.
     EvictHistory(Vec<u64>),
-    /// Publishes and removes several configs atomically. Requires feature level 3.
+    /// Publishes and removes several configs atomically.
     Changes(Vec<ChangeItem>),
-    /// Checks and writes several KV entries in one transaction. Requires feature level 4.
+    /// Checks and writes several KV entries in one transaction.
     KvTransaction(Vec<KvOp>),
-    /// Changes configs, gray releases and KV entries atomically. Requires feature level 9.
+    /// Changes configs, gray releases and KV entries atomically.
     Transaction(Box<Transaction>),
-}
-
-impl Command {
-    /// Returns the minimum feature level at which this command may be proposed.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        let level_for = |presence: Presence, cause: Cause| {
-            if presence == Presence::Any && cause == Cause::Publish { 1 } else { 3 }
-        };
-        let keeps_type = |item: &ChangeItem| match item {
-            ChangeItem::Publish(publish) => publish.metadata.keeps_type,
-            ChangeItem::Remove(_) => false,
-        };
-        let is_restore = |item: &ChangeItem| {
-            let (ChangeItem::Publish(Publish { cause, .. })
-            | ChangeItem::Remove(Remove { cause, .. })) = item;
-            *cause == Cause::Restore
-        };
-        match self {
-            Self::Transaction(_)
-            | Self::Publish(Publish { cause: Cause::Restore, .. })
-            | Self::Remove(Remove { cause: Cause::Restore, .. })
-            | Self::PublishGray(PublishGray {
-                rule: GrayRule::Labels(_) | GrayRule::Rollout(_),
-                ..
-            }) => TRANSACTION_LEVEL,
-            Self::Changes(items) if items.iter().any(is_restore) => TRANSACTION_LEVEL,
-            Self::Publish(Publish { source, .. })
-            | Self::Remove(Remove { source, .. })
-            | Self::PublishGray(PublishGray { source, .. })
-            | Self::RemoveGray(RemoveGray { source, .. })
-                if source.has_note() =>
-            {
-                NOTE_LEVEL
-            }
-            Self::Changes(items) if items.iter().any(|item| item.source().has_note()) => NOTE_LEVEL,
-            Self::Publish(publish) if publish.metadata.keeps_type => KEEP_TYPE_LEVEL,
-            Self::Changes(items) if items.iter().any(keeps_type) => KEEP_TYPE_LEVEL,
-            Self::Publish(publish) => level_for(publish.presence, publish.cause),
-            Self::Remove(remove) if remove.expected.is_some() => 3,
-            Self::Remove(remove) => level_for(remove.presence, remove.cause),
-            Self::RaiseLevel { .. } | Self::RetireNodes { .. } | Self::Checkpoint => 2,
-            Self::PublishGray(_)
-            | Self::RemoveGray(_)
-            | Self::SetNamespace(_)
-            | Self::RemoveNamespace(_)
-            | Self::TrimHistory(_)
-            | Self::Changes(_) => 3,
-            Self::KvTransaction(writes) => {
-                writes.iter().map(|write| write.key.table.level()).max().unwrap_or(kv::LEVEL)
-            }
-            Self::EvictHistory(_) => NAMESPACE_FLOOR_LEVEL,
-            Self::Bootstrap { .. } => kv::AUTH_LEVEL,
-        }
-    }
 }
 
 /// The payload of one log entry.

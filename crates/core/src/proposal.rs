@@ -13,7 +13,7 @@ pub struct WriteSource {
     pub user: String,
     /// The client's IP address, as seen by the API layer.
     pub ip: String,
-    /// The author's reason for the write, stored only in the history. Requires feature level 8.
+    /// The author's reason for the write, stored only in the history.
     pub note: String,
 }
 
@@ -44,9 +44,9 @@ pub enum Presence {
     /// The config may or may not exist.
     #[default]
     Any,
-    /// The config must not exist. Requires feature level 3.
+    /// The config must not exist.
     MustNotExist,
-    /// The config must exist. Requires feature level 3.
+    /// The config must exist.
     MustExist,
 }
 
@@ -60,8 +60,7 @@ impl Presence {
     }
 }
 
-/// The kind of action that led to a write, recorded in the history. Causes other than the default
-/// require feature level 3.
+/// The kind of action that led to a write, recorded in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Cause {
     /// An ordinary publish or removal.
@@ -76,7 +75,7 @@ pub enum Cause {
         /// The ID of the history entry that is rolled back.
         history_id: u64,
     },
-    /// A point-in-time restore. Requires feature level 9.
+    /// A point-in-time restore.
     Restore,
 }
 

@@ -57,6 +57,15 @@ pub enum ProposeError {
         /// The clause that names the voter that sets the quota, if the voters' quotas differ.
         limit_source: String,
     },
+    /// A member does not support the feature level that the write needs, or holds it back. Nothing was
+    /// written: finish the upgrade first.
+    #[error("this operation requires feature level {required}, but the cluster is at level {has}")]
+    FeatureLevel {
+        /// The level that the write requires.
+        required: u32,
+        /// The cluster's level.
+        has: u32,
+    },
     /// A leader accepted the write, but no majority confirmed it before the deadline. It may still
     /// commit: read before retrying.
     #[error("no majority confirmed the write within {waited:?}")]

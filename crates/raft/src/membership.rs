@@ -4,8 +4,8 @@
 //! ID of the membership that it was based on, which detects a concurrent change by another leader.
 //!
 //! - `bootstrap`, `join`: create a cluster, or join one.
-//! - `change_request`, `change`, `reconcile`, `feature_level`: change the members and the feature
-//!   level.
+//! - `change_request`, `change`, `reconcile`: change the members.
+//! - `feature_level`, `level_reports`, `level_raiser`: decide and raise the feature level.
 //! - `handshake`, `incarnations`, `conflict`: identify peers, and detect copied data directories
 //!   and nodes of other clusters.
 //! - `handshake_schedule`, `handshake_results`, `alarm_monitor`, `disk_space`: track the state of
@@ -29,6 +29,7 @@ pub(crate) mod handshake_schedule;
 pub(crate) mod incarnations;
 pub(crate) mod join;
 pub(crate) mod leader_eligibility;
+pub(crate) mod level_raiser;
 pub(crate) mod level_reports;
 mod progress;
 pub(crate) mod reconcile;
@@ -38,5 +39,5 @@ pub(crate) mod voter_health;
 pub use self::change_request::{MembershipChange, MembershipError};
 pub use self::feature_level::{UpgradeError, UpgradeStatus};
 pub use crate::node::version::{
-    FEATURE_LEVEL, OLDEST_SUPPORTED_RELEASE, RELEASE, is_supported_release,
+    FEATURE_LEVEL, FLOOR_LEVEL, OLDEST_SUPPORTED_RELEASE, RELEASE, is_supported_release,
 };

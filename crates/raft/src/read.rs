@@ -21,6 +21,7 @@ use crate::node::tasks::NodeTasks;
 use crate::types::revision_of;
 
 /// Delays a local read until this node's state is new enough for the requested consistency.
+#[derive(Clone)]
 pub(crate) struct ConsistentReader {
     replica: Arc<Replica>,
     tasks: Arc<NodeTasks>,

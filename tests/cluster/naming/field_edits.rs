@@ -1,10 +1,8 @@
 //! Edits of one field of a service or an instance, through the native API and the CLI.
 
-use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use crate::auth::fixture::{AuthCluster, admin_command, admin_ok};
-use crate::harness::wait_until_eq;
 
 const NACOS: &str = "namespaceId=dev&groupName=g&serviceName=s";
 const SELECTOR: &str = "CONSUMER.label.a = PROVIDER.label.a";
@@ -17,12 +15,6 @@ struct EditedService {
 impl EditedService {
     async fn start() -> Self {
         let auth = AuthCluster::start(1).await;
-        // The timeout of a health check needs a feature level.
-        wait_until_eq(json!(FEATURE_LEVEL), async || {
-            let status = admin_ok(&auth.cluster, &["cluster", "status", "--json"]).await;
-            serde_json::from_str::<Value>(&status).unwrap()["featureLevel"].clone()
-        })
-        .await;
         let switch = "/nacos/v1/ns/operator/switches?entry=healthCheckEnabled&value=false";
         assert_eq!(auth.request_as("nacos", "PUT", switch).await.0, 200);
         let service = Self { auth };

@@ -44,9 +44,9 @@ pub enum GrayRule {
     Beta(Box<str>),
     /// Clients with this tag.
     Tag(Box<str>),
-    /// gRPC clients whose connection labels match. Requires feature level 9.
+    /// gRPC clients whose connection labels match.
     Labels(LabelExpression),
-    /// The current cohort of a rollout. Requires feature level 9.
+    /// The current cohort of a rollout.
     Rollout(Box<RolloutRule>),
 }
 

@@ -33,6 +33,8 @@ pub const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 pub const OVERHEAD_BYTES: u64 = 2048;
 /// Minimum feature level at which history is recorded.
 pub const LEVEL: u32 = 3;
+/// Minimum feature level at which the state records the [`HistoryFloor`].
+pub(crate) const RECORDED_FLOOR_LEVEL: u32 = 9;
 /// Minimum feature level at which size limits evict from the largest namespace, and each namespace
 /// has its own floor. Below it, they evict the oldest entries of the cluster.
 pub const NAMESPACE_FLOOR_LEVEL: u32 = 11;

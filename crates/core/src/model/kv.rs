@@ -11,14 +11,6 @@ use crate::naming::ServiceKey;
 use crate::proto::{self, RecordError, encode_exact};
 use crate::time::{MonotonicTime, Revision};
 
-/// Minimum feature level for KV commands.
-pub const LEVEL: u32 = 4;
-/// Minimum feature level for the auth and audit tables.
-pub const AUTH_LEVEL: u32 = 7;
-/// Minimum feature level for the rollout, integration, event and operations tables.
-pub const OPERATIONS_LEVEL: u32 = 9;
-/// Minimum feature level for a lock value that names its user. See [`split_lock_value`].
-pub const LOCK_USER_LEVEL: u32 = 11;
 /// Separates the components of a KV entry's name, such as a service key and an instance address.
 pub const SEPARATOR: char = '\u{2}';
 /// Maximum number of KV entries across all tables.
@@ -84,20 +76,6 @@ impl Table {
             15 => Self::Operations,
             _ => return Err(RecordError::UnknownKind),
         })
-    }
-
-    /// Returns the minimum feature level for writes to this table.
-    #[must_use]
-    pub const fn level(self) -> u32 {
-        match self {
-            Self::Service | Self::Instance | Self::Overlay | Self::Switches | Self::Lock => LEVEL,
-            Self::Access | Self::User | Self::Role | Self::Token | Self::Audit => AUTH_LEVEL,
-            Self::Rollout
-            | Self::RolloutContent
-            | Self::Integration
-            | Self::Event
-            | Self::Operations => OPERATIONS_LEVEL,
-        }
     }
 
     /// Returns whether this table affects authentication or authorization.

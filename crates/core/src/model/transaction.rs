@@ -8,8 +8,8 @@ use crate::key::GroupKey;
 use crate::proto::{self, RecordError};
 use crate::time::Revision;
 
-/// Minimum feature level for transactions. From this level on, apply also enforces policies.
-pub const TRANSACTION_LEVEL: u32 = 9;
+/// Minimum feature level at which apply enforces policies.
+pub(crate) const POLICY_LEVEL: u32 = 9;
 
 /// A command that applies all of its parts or none. If a part is rejected, the reply has its
 /// position, counted from 1 through `changes`, `grays` and `kv`.

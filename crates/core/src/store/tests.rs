@@ -283,7 +283,6 @@ fn publish_without_type_keeps_stored_type() {
         publish.content_type = content_type;
         publish.metadata.keeps_type = keeps_type;
         let command = Command::Publish(publish);
-        assert_eq!(command.level(), if keeps_type { 7 } else { 1 });
         let encoded =
             encode_proposal(ProposalId::default(), Timestamp::at(1), &encode_command(&command));
         state.apply(Revision(revision), &decode_proposal(encoded).unwrap());

@@ -12,7 +12,6 @@ use std::time::Duration;
 use quorate_core::encryption::{KeyFingerprint, KeyProvider};
 use quorate_core::failpoint;
 use quorate_core::file_io::slow_delete::discard;
-use quorate_core::model::kv::OPERATIONS_LEVEL;
 use quorate_core::shell;
 use quorate_core::store::snapshot;
 use tokio::time::Instant;
@@ -28,6 +27,7 @@ use crate::node::base_parts::NodeContext;
 use crate::node::compaction::snapshotter::Snapshotter;
 use crate::node::state_machine::{Raft, Replica};
 use crate::node::tasks::NodeTasks;
+use crate::node::version::FLOOR_LEVEL;
 use crate::peer::pool::PeerPool;
 use crate::peer::snapshot::receiver::SnapshotReceiver;
 use crate::peer::snapshot::transfers::SnapshotTransfers;
@@ -111,8 +111,8 @@ impl Rewriter {
     async fn pause(&self) {
         let deadline = Instant::now() + CHECK_INTERVAL;
         let has_reached_level = self.awaits_activation()
-            && self.replica.feature_level() < OPERATIONS_LEVEL
-            && wait_for_level(&self.peers, &self.replica, OPERATIONS_LEVEL, deadline).await;
+            && !self.replica.has_floor_level()
+            && wait_for_level(&self.peers, &self.replica, FLOOR_LEVEL, deadline).await;
         if !has_reached_level {
             tokio::time::sleep_until(deadline).await;
         }
@@ -121,7 +121,6 @@ impl Rewriter {
     async fn check(&mut self) {
         if self.awaits_activation()
             && self.leadership.is_leader()
-            && self.replica.feature_level() >= OPERATIONS_LEVEL
             && let Err(error) = self.parts.rotator.activate_initial_key().await
         {
             tracing::debug!(%error, "failed to activate the first encryption key; retrying");

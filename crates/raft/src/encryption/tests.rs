@@ -14,7 +14,7 @@ use quorate_core::encryption::{
     DecryptFailure, EncryptionHeader, FileKind, KeyFingerprint, Keys, OVERHEAD_BYTES,
 };
 use quorate_core::key::GroupKey;
-use quorate_core::model::kv::{KvKey, KvOp, Mutation, OPERATIONS_LEVEL, Precondition, Table};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
 use quorate_core::store::{State, Store, activate_key};
 use quorate_core::time::{LogTime, Revision, Timestamp};
@@ -22,6 +22,7 @@ use quorate_core::time::{LogTime, Revision, Timestamp};
 use super::keyring::{EncryptionKey, Keyring};
 use super::report::UnusableKey;
 use crate::host::Host;
+use crate::node::version::FLOOR_LEVEL;
 
 fn key(id: &str, byte: u8) -> EncryptionKey {
     EncryptionKey::new(id.parse().unwrap(), [byte; 32])
@@ -102,7 +103,7 @@ fn encrypted_state() -> (State, Vec<u8>) {
     let mutation = Mutation::Put { value: value.clone().into(), ttl_ms: None };
     let key = KvKey::new(Table::Switches, "large");
     let commands = [
-        Command::RaiseLevel { level: OPERATIONS_LEVEL },
+        Command::RaiseLevel { level: FLOOR_LEVEL },
         activate_key(&fingerprint(1), Precondition::Any),
         Command::KvTransaction(vec![KvOp { key, precondition: Precondition::Any, mutation }]),
     ];
@@ -178,7 +179,7 @@ fn copied_snapshot_blocks_are_encrypted_with_active_key() {
     let temp_dir = tempfile::tempdir().unwrap();
     let keys = keyring().keys();
     let store = Store::default();
-    apply(&store, Command::RaiseLevel { level: OPERATIONS_LEVEL });
+    apply(&store, Command::RaiseLevel { level: FLOOR_LEVEL });
     (0..35).for_each(|_| apply(&store, random_publish()));
     let kept = store.snapshot().all_history().nth(15).unwrap().read().unwrap();
     let mut path = temp_dir.path().join("plain.snap");

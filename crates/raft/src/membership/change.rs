@@ -38,8 +38,6 @@ use crate::write::propose::Proposer;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that a membership change waits for the previous one to finish.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The feature level that introduced `Command::RetireNodes`.
-const RETIRE_LEVEL: u32 = 2;
 /// Number of leadership transfer attempts, of two seconds each.
 const TRANSFER_ATTEMPTS: usize = 3;
 /// Delay before retrying a membership change that no leader accepted. A new leader ends it early.
@@ -431,7 +429,7 @@ impl MembershipChanger {
     /// depend on it, because a non-member has no vote.
     pub(super) async fn retire(&self, outcome: &ChangeOutcome, ids: BTreeSet<NodeId>) {
         let is_done = matches!(outcome, ChangeOutcome::Applied(_)) && !ids.is_empty();
-        if !is_done || self.replica.feature_level() < RETIRE_LEVEL {
+        if !is_done {
             return;
         }
         let command = Command::RetireNodes { nodes: ids.into_iter().collect() };

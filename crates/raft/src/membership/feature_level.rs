@@ -1,10 +1,9 @@
 //! Decides which feature level the members allow, and waits for the cluster to reach a level.
-//! [`super::reconcile`] raises the level, unless a member holds it.
+//! [`super::level_raiser`] raises the level.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_core::model::history;
 use quorate_core::time::Revision;
 use tokio::time::{Instant, timeout_at};
 
@@ -12,8 +11,9 @@ use super::handshake::Handshaker;
 use super::level_reports::LevelReport;
 use crate::error::{ProposeError, ReadError};
 use crate::node::state_machine::Replica;
-use crate::node::version::FEATURE_LEVEL;
+use crate::node::version::{FEATURE_LEVEL, FLOOR_LEVEL};
 use crate::peer::pool::PeerPool;
+use crate::peer::release_check::UnsupportedPeer;
 use crate::types::NodeId;
 
 /// Interval at which a waiting request looks for new reports while no entry is applied.
@@ -62,7 +62,11 @@ impl MemberLevels {
         let own = LevelReport { supported: FEATURE_LEVEL, holds: peers.local.holds_level };
         let members = peers.members().into_iter().map(|it| MemberLevel {
             id: it.id,
-            address: peers.address_of(it.id, &it.member.peer),
+            // The pool does not record the new address of a node that this one rejects.
+            address: match peers.local.credentials.releases.check(it.id) {
+                Ok(()) => peers.address_of(it.id, &it.member.peer),
+                Err(UnsupportedPeer(peer)) => peer.address,
+            },
             report: (it.id == peers.id).then_some(own),
         });
         Self(members.collect())
@@ -82,8 +86,8 @@ impl MemberLevels {
         let mut queries = Vec::new();
         for member in self.0.iter_mut().filter(|it| it.report.is_none()) {
             queries.push(async move {
-                let reply = handshaker.hello(&member.address).await.ok();
-                member.report = reply.filter(|it| it.node_id == member.id).as_ref().map(Into::into);
+                let report = LevelReport::from_hello(&handshaker.hello(&member.address).await);
+                member.report = report.filter(|(id, _)| *id == member.id).map(|(_, it)| it);
             });
         }
         join_all(queries).await;
@@ -98,12 +102,21 @@ impl MemberLevels {
         self.reports().map(|it| it.supported).fold(FEATURE_LEVEL, u32::min)
     }
 
-    /// Returns the highest level that all members support. One without a report counts as level 1.
-    pub(super) fn common(&self) -> u32 {
-        self.0.iter().map(|it| it.report.map_or(1, |it| it.supported)).min().unwrap_or(1)
+    /// Returns the highest level that all members support. A member without a report counts as
+    /// supporting the floor, so it holds back every level but that one.
+    fn common(&self) -> u32 {
+        let supported = self.0.iter().map(|it| it.report.map_or(FLOOR_LEVEL, |it| it.supported));
+        supported.min().unwrap_or(0)
     }
 
-    pub(super) fn is_held(&self) -> bool {
+    /// Returns the level to which a cluster at level `current` rises without an operator. A hold does
+    /// not apply to the floor.
+    pub(super) fn automatic_level(&self, current: u32) -> Option<u32> {
+        let level = if self.is_held() { self.common().min(FLOOR_LEVEL) } else { self.common() };
+        (level >= FLOOR_LEVEL && level > current).then_some(level)
+    }
+
+    fn is_held(&self) -> bool {
         self.reports().any(|it| it.holds)
     }
 
@@ -140,23 +153,11 @@ pub(crate) async fn wait_for_level(
 ) -> bool {
     let is_blocked = || {
         let levels = MemberLevels::last_reported(peers);
-        levels.lowest_reported() < required || levels.is_held() && !replica.store.is_new_cluster()
+        let is_held = required > FLOOR_LEVEL && levels.is_held() && !replica.store.is_new_cluster();
+        is_held || levels.lowest_reported() < required
     };
     wait_until(replica, deadline, || replica.feature_level() >= required || is_blocked()).await;
     replica.feature_level() >= required
-}
-
-/// Waits until a new cluster has its first level, so that writes are recorded in the history, or
-/// until a member turns out to run a release without history. Returns false at the deadline.
-pub(crate) async fn wait_for_history(
-    peers: &PeerPool,
-    replica: &Replica,
-    deadline: Instant,
-) -> bool {
-    let is_unsupported = || MemberLevels::last_reported(peers).lowest_reported() < history::LEVEL;
-    wait_until(replica, deadline, || !replica.store.is_new_cluster() || is_unsupported()).await;
-    // A write that is sent after its deadline would have an unknown outcome.
-    Instant::now() < deadline
 }
 
 /// Waits until a condition on the applied state or the reports holds, or until the deadline.
@@ -168,5 +169,67 @@ pub(super) async fn wait_until(replica: &Replica, deadline: Instant, is_done: im
             let recheck = deadline.min(Instant::now() + RECHECK_INTERVAL);
             let _elapsed = timeout_at(recheck, replica.progress.wait_for(next)).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEXT: u32 = FLOOR_LEVEL + 1;
+    const SILENT: Option<LevelReport> = None;
+
+    const fn supports(level: u32) -> Option<LevelReport> {
+        Some(LevelReport { supported: level, holds: false })
+    }
+
+    const fn holds(level: u32) -> Option<LevelReport> {
+        Some(LevelReport { supported: level, holds: true })
+    }
+
+    fn members(reports: [Option<LevelReport>; 3]) -> MemberLevels {
+        let member = |(id, report)| MemberLevel { id, address: format!("n{id}"), report };
+        MemberLevels((1..).zip(reports).map(member).collect())
+    }
+
+    #[test]
+    fn level_rises_to_floor_unless_a_member_reports_a_lower_one() {
+        for (third, expected) in [
+            (supports(FLOOR_LEVEL), Some(FLOOR_LEVEL)),
+            (holds(NEXT), Some(FLOOR_LEVEL)),
+            (SILENT, Some(FLOOR_LEVEL)),
+            (supports(NEXT), Some(NEXT)),
+            (supports(FLOOR_LEVEL - 1), None),
+            (supports(0), None),
+        ] {
+            let levels = members([supports(NEXT), supports(NEXT), third]);
+            assert_eq!(levels.automatic_level(7), expected, "{third:?}");
+        }
+    }
+
+    #[test]
+    fn level_above_floor_needs_every_member_and_no_hold() {
+        for (third, expected) in [
+            (supports(NEXT), Some(NEXT)),
+            (holds(NEXT), None),
+            (SILENT, None),
+            (supports(FLOOR_LEVEL), None),
+        ] {
+            let levels = members([supports(NEXT), supports(NEXT), third]);
+            assert_eq!(levels.automatic_level(FLOOR_LEVEL), expected, "{third:?}");
+        }
+    }
+
+    #[test]
+    fn finishing_overrides_a_hold_but_needs_every_member() {
+        let held = |third| members([holds(NEXT), supports(NEXT), third]);
+        let status = held(supports(NEXT)).status(FLOOR_LEVEL);
+        assert_eq!((status.pending_level, status.held_by), (Some(NEXT), vec!["n1".to_owned()]));
+        assert_eq!(held(supports(NEXT)).final_level(FLOOR_LEVEL).unwrap(), Some(NEXT));
+        assert_eq!(held(SILENT).final_level(NEXT).unwrap(), None);
+        let silent = held(SILENT).final_level(FLOOR_LEVEL);
+        assert!(matches!(&silent, Err(UpgradeError::Unreachable(it)) if it == "n3"), "{silent:?}");
+        let behind = held(supports(FLOOR_LEVEL)).final_level(FLOOR_LEVEL);
+        assert!(matches!(&behind, Err(UpgradeError::NotUpgraded(it)) if it == "n3"), "{behind:?}");
     }
 }

@@ -8,28 +8,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use quorate_core::command::Command;
-use quorate_core::model::kv::AUTH_LEVEL;
 use tokio::time::Instant;
 
 use super::change::MembershipChanger;
 use super::change_request::ChangeOutcome;
 use super::current_leader::Leadership;
-use super::feature_level::{MemberLevels, wait_until};
 use super::handshake::Handshaker;
 use super::handshake::state::{Handshakes, LocalNode};
+use super::level_raiser::LevelRaiser;
 use super::progress::MemberProgress;
 use crate::node::alarms::{Alarm, AlarmKind, Alarms};
 use crate::node::base_parts::NodeContext;
-use crate::node::identity_store::IdentityStore;
 use crate::node::settings::NodeSettings;
-use crate::node::state_machine::Replica;
 use crate::peer::pool::PeerPool;
 use crate::types::{Member, NodeId, StoredMembership};
-use crate::write::propose::Proposer;
 
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
-const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which an automatic membership change must keep failing before an alarm is raised.
 const ALARM_DELAY: Duration = Duration::from_secs(15);
 
@@ -52,15 +46,13 @@ impl ReconcileStep {
 pub(crate) struct Reconciler {
     id: NodeId,
     local: Arc<LocalNode>,
-    replica: Arc<Replica>,
-    identity: Arc<IdentityStore>,
     peers: Arc<PeerPool>,
     leadership: Arc<Leadership>,
     alarms: Arc<Alarms>,
     handshaker: Arc<Handshaker>,
     handshakes: Arc<Handshakes>,
     changer: Arc<MembershipChanger>,
-    proposer: Arc<Proposer>,
+    levels: LevelRaiser,
     progress: MemberProgress,
     /// Whether to replace a lost voter with the empty node at its address.
     auto_replace: bool,
@@ -73,21 +65,19 @@ impl Reconciler {
         context: &NodeContext,
         handshaker: &Arc<Handshaker>,
         changer: &Arc<MembershipChanger>,
-        proposer: &Arc<Proposer>,
+        levels: LevelRaiser,
         settings: &NodeSettings,
     ) -> Self {
         Self {
             id: context.peers.id,
             local: Arc::clone(&context.peers.local),
-            replica: Arc::clone(&context.replica),
-            identity: Arc::clone(&context.identity),
             peers: Arc::clone(&context.peers),
             leadership: Arc::clone(&context.leadership),
             alarms: Arc::clone(&context.alarms),
             handshaker: Arc::clone(handshaker),
             handshakes: Arc::clone(&context.handshakes),
             changer: Arc::clone(changer),
-            proposer: Arc::clone(proposer),
+            levels,
             progress: MemberProgress::new(context),
             auto_replace: settings.auto_replace,
             replace_after: settings.auto_replace_after,
@@ -107,6 +97,10 @@ impl Reconciler {
                 changed = leaders.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             }
+            // Other alarms report the causes of a failure: no leader, no quorum or a full disk.
+            if let Err(error) = self.levels.raise_to_floor().await {
+                tracing::debug!(%error, "failed to reach the lowest supported feature level");
+            }
             if !self.leadership.is_leader() {
                 led_since = None;
                 continue;
@@ -117,7 +111,10 @@ impl Reconciler {
             let members = self.peers.stored_membership();
             let failed = match self.next_step(&members, led_since).await {
                 Some(step) => self.apply_step(step, &members).await,
-                None => self.raise_level().await,
+                None => {
+                    let raised = self.levels.raise_as_leader(Instant::now() + RECONCILE_INTERVAL);
+                    raised.await.err().map(|error| error.to_string())
+                }
             };
             let remedy = "check that all members are reachable and have disk space; the leader retries \
                  automatically";
@@ -260,53 +257,5 @@ impl Reconciler {
                 format!("replaced voter {old:016x}, which lost its data, with {new:016x}");
             ReconcileStep { change, description, removed: Some(old) }
         })
-    }
-
-    /// Raises the cluster's feature level to the highest one that all members support. A member's hold
-    /// prevents this, except in a new cluster. Returns an error message if the write fails.
-    async fn raise_level(&self) -> Option<String> {
-        // An existing cluster looks new to a leader that has not applied its log yet.
-        let term = self.leadership.current().as_ref()?.term;
-        let is_caught_up = || {
-            let applied = self.replica.store.with_state(|state| state.header().applied);
-            applied.is_some_and(|(applied_term, _)| applied_term >= term)
-        };
-        if self.replica.store.is_new_cluster() {
-            wait_until(&self.replica, Instant::now() + RECONCILE_INTERVAL, is_caught_up).await;
-            if !is_caught_up() {
-                return None;
-            }
-        }
-        let mut levels = MemberLevels::last_reported(&self.peers);
-        let is_new = self.replica.store.is_new_cluster() && self.identity.was_created_with_auth();
-        let common = if is_new {
-            quorate_core::failpoint::point("first-level");
-            // Writes wait for the first level, so a member that has failed must not delay it. The
-            // node that bootstrapped the cluster has every member's report, unless it restarted.
-            levels.query_missing(&self.handshaker).await;
-            levels.lowest_reported()
-        } else if levels.is_held() {
-            return None;
-        } else {
-            levels.common()
-        };
-        if common <= self.replica.feature_level() {
-            return None;
-        }
-        let raise = if is_new && common >= AUTH_LEVEL {
-            Command::Bootstrap { level: common }
-        } else {
-            Command::RaiseLevel { level: common }
-        };
-        match self.proposer.propose(raise, Instant::now() + RAISE_TIMEOUT).await {
-            Ok(_) => {
-                tracing::info!(level = common, "raised the feature level");
-                None
-            }
-            Err(error) => Some(format!(
-                "cannot raise the feature level to {common}, so newer features stay unavailable: \
-                 {error}"
-            )),
-        }
     }
 }

@@ -37,6 +37,7 @@ use crate::membership::handshake::Handshaker;
 use crate::membership::handshake_schedule::MemberProber;
 use crate::membership::join::JoinHandler;
 use crate::membership::leader_eligibility::EligibilityMonitor;
+use crate::membership::level_raiser::LevelRaiser;
 use crate::membership::reconcile::Reconciler;
 use crate::membership::transfer::LeaderTransfer;
 use crate::membership::voter_health::Voters;
@@ -135,7 +136,9 @@ impl NodeState {
         let transfers = &network.snapshot_transfers;
         let maintenance = Maintenance::new(&context, &snapshotter, transfers, &receiver, settings);
         tasks.essential("log compaction", maintenance.run());
-        let reconciler = Reconciler::new(&context, &handshaker, &changer, &proposer, settings);
+        let reader = ConsistentReader::new(&context, &read_index);
+        let levels = LevelRaiser::new(&context, &handshaker, &proposer, reader.clone());
+        let reconciler = Reconciler::new(&context, &handshaker, &changer, levels, settings);
         tasks.restartable("membership reconciliation", Arc::new(reconciler), Reconciler::run);
         let trimmer = HistoryTrimmer::new(&context, &proposer, &readiness);
         let retention = settings.history;
@@ -178,7 +181,7 @@ impl NodeState {
             transfer,
             proposer,
             handshaker: Arc::clone(&handshaker),
-            reader: ConsistentReader::new(&context, &read_index),
+            reader,
             conflicts: ConflictResolver::new(&context, &handshaker, &changer),
             changer,
             instances,

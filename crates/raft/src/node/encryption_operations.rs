@@ -25,8 +25,8 @@ impl Node {
         self.inner.rotator.member_keys().await
     }
 
-    /// Makes the key with this ID the active one, and returns the revision of the change. Requires
-    /// feature level 9. Call [`Self::read_barrier`] first, so that no member is overlooked.
+    /// Makes the key with this ID the active one, and returns the revision of the change. Call
+    /// [`Self::read_barrier`] first, so that no member is overlooked.
     ///
     /// # Errors
     /// [`RotationError`] if a member lacks the key or does not respond, or the write fails.

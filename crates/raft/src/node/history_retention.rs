@@ -91,7 +91,7 @@ impl HistoryTrimmer {
 
     /// Proposes the removal of one batch of history entries. Returns whether more may remain.
     async fn trim_once(&self, trim: TrimHistory) -> bool {
-        if self.replica.feature_level() < history::LEVEL || !self.replica.store.would_trim(trim) {
+        if !self.replica.store.would_trim(trim) {
             return false;
         }
         self.remove(Command::TrimHistory(trim)).await >= Some(u64::from(TRIM_BATCH))

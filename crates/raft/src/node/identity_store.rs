@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use quorate_core::model::kv::AUTH_LEVEL;
 
 use super::identity::{Identity, IdentityError, JoinTarget, KnownPeers};
 use crate::host::Host;
@@ -60,6 +59,8 @@ impl IdentityStore {
 
     /// Returns whether a release with access control created the data directory.
     pub(crate) fn was_created_with_auth(&self) -> bool {
+        /// The feature level of the first release with access control.
+        const AUTH_LEVEL: u32 = 7;
         self.identity.lock().created_at_level() >= AUTH_LEVEL
     }
 

@@ -29,7 +29,6 @@ impl Node {
         command: Command,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
-        self.wait_for_first_level(deadline).await?;
         self.inner.proposer.propose(command, deadline).await
     }
 
@@ -42,7 +41,6 @@ impl Node {
         command: Bytes,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
-        self.wait_for_first_level(deadline).await?;
         self.inner.proposer.propose_encoded(command, deadline).await
     }
 
@@ -86,10 +84,9 @@ impl Node {
     /// # Errors
     /// As [`Self::propose`].
     pub async fn save_quota_levels(&self, deadline: Instant) -> Result<(), ProposeError> {
-        let NodeContext { peers, leadership, .. } = &self.inner.context;
-        if leadership.is_leader()
+        let peers = &self.inner.context.peers;
+        if self.is_leader()
             && let Some(command) = self.store().with_state(|it| peers.local.quota.level_update(it))
-            && command.level() <= self.feature_level()
         {
             self.propose(command, deadline).await?;
         }
@@ -151,10 +148,13 @@ impl Node {
         self.inner.changer.submit(change, deadline).await
     }
 
-    /// Returns whether this node is the leader and a majority has recently acknowledged it.
+    /// Returns whether this node is a leader that can write: a majority has recently acknowledged it,
+    /// and the cluster has reached the floor of the feature levels. The leader's background tasks wait
+    /// for this.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.inner.context.leadership.is_leader()
+        let NodeContext { leadership, replica, .. } = &self.inner.context;
+        leadership.is_leader() && replica.has_floor_level()
     }
 
     /// Returns whether this node knows a leader. A leader without a majority does not count itself.
@@ -302,11 +302,5 @@ impl Node {
     /// [`ProposeError`] if the checkpoint command, which makes each member record its hash, fails.
     pub async fn compare(&self, deadline: Instant) -> Result<HashComparison, ProposeError> {
         hash_check::compare(&self.inner.proposer, &self.inner.context, deadline).await
-    }
-
-    /// Returns whether all members support the state hash comparison, which needs feature level 2.
-    #[must_use]
-    pub fn can_compare(&self) -> bool {
-        self.feature_level() >= 2
     }
 }

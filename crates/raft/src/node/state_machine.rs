@@ -25,7 +25,7 @@ use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
 
 use super::clock::ClusterClock;
-use super::version::FEATURE_LEVEL;
+use super::version::{FEATURE_LEVEL, FLOOR_LEVEL};
 use crate::encryption::keyring::Keyring;
 use crate::host::Host;
 use crate::integrity::store_retention::{KeepReason, StoreRetention};
@@ -80,6 +80,11 @@ impl Replica {
     /// Returns the cluster's committed feature level, which every member supports. At least 1.
     pub(crate) fn feature_level(&self) -> u32 {
         self.store.feature_level().max(1)
+    }
+
+    /// Returns whether the cluster has the feature level that every write assumes.
+    pub(crate) fn has_floor_level(&self) -> bool {
+        self.store.feature_level() >= FLOOR_LEVEL
     }
 }
 

@@ -1,4 +1,4 @@
-//! The version and feature level of this release.
+//! The version and feature level of this release, and the oldest ones that it works with.
 
 /// The highest feature level that this release supports.
 ///
@@ -14,6 +14,10 @@
 /// - 10: rollouts by application, probe gates, chat webhooks and endpoint headers
 /// - 11: eviction of history entries and events by namespace
 pub const FEATURE_LEVEL: u32 = 11;
+
+/// The feature level that every write may assume. A cluster whose data has a lower level rises to this
+/// one before it accepts a write. Lower levels only affect how stored entries are applied.
+pub const FLOOR_LEVEL: u32 = 11;
 
 /// The version that this node reports to peers and operators.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");

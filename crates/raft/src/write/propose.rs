@@ -23,11 +23,14 @@ use super::quota::{DataQuota, QuotaReservation};
 use crate::error::ProposeError;
 use crate::log::{ExhaustedResource, LogHandle};
 use crate::membership::current_leader::{Leader, Leadership};
+use crate::membership::feature_level::wait_for_level;
 use crate::membership::voter_health::{Voters, WriteCapacity};
 use crate::node::base_parts::NodeContext;
 use crate::node::state_machine::Replica;
 use crate::node::tasks::NodeTasks;
+use crate::node::version::FLOOR_LEVEL;
 use crate::peer::MAX_COMMAND_BYTES;
+use crate::peer::pool::PeerPool;
 use crate::types::{NodeId, Record};
 
 /// Delay before retrying a rejected attempt.
@@ -58,6 +61,7 @@ pub(crate) struct Proposer {
     id: NodeId,
     log: LogHandle,
     replica: Arc<Replica>,
+    peers: Arc<PeerPool>,
     leadership: Arc<Leadership>,
     tasks: Arc<NodeTasks>,
     voters: Arc<Voters>,
@@ -78,6 +82,7 @@ impl Proposer {
             id: context.peers.id,
             log: context.log.clone(),
             replica: Arc::clone(&context.replica),
+            peers: Arc::clone(&context.peers),
             leadership: Arc::clone(&context.leadership),
             tasks: Arc::clone(&context.tasks),
             voters: Arc::clone(voters),
@@ -104,6 +109,39 @@ impl Proposer {
         bytes: Bytes,
         deadline: Instant,
     ) -> Result<Reply, ProposeError> {
+        if !self.replica.has_floor_level() {
+            // Box the rare path, so that it does not enlarge the future of every write.
+            let waited = self.tasks.run_until_stopped(self.wait_for_floor(deadline));
+            Box::pin(waited).await.ok_or(ProposeError::Stopped)??;
+        }
+        self.replicate(bytes, deadline).await
+    }
+
+    /// Like [`Self::propose`], for a command that raises the feature level, and so cannot wait for it.
+    pub(crate) async fn propose_at_any_level(
+        &self,
+        command: &Command,
+        deadline: Instant,
+    ) -> Result<Reply, ProposeError> {
+        self.replicate(encode_command(command), deadline).await
+    }
+
+    /// Delays a write until a new cluster, or one with old data, has the level that all writes assume.
+    async fn wait_for_floor(&self, deadline: Instant) -> Result<(), ProposeError> {
+        let has_level = wait_for_level(&self.peers, &self.replica, FLOOR_LEVEL, deadline).await;
+        // A write that is sent after its deadline would have an unknown outcome.
+        match (has_level, Instant::now() < deadline) {
+            (true, true) => Ok(()),
+            (false, true) => Err(ProposeError::FeatureLevel {
+                required: FLOOR_LEVEL,
+                has: self.replica.feature_level(),
+            }),
+            (_, false) if self.log.has_space_for(1) => Err(ProposeError::NoLeader),
+            (_, false) => Err(self.log.exhausted_resource().into()),
+        }
+    }
+
+    async fn replicate(&self, bytes: Bytes, deadline: Instant) -> Result<Reply, ProposeError> {
         let started = Instant::now();
         if self.tasks.is_stopping() {
             return Err(ProposeError::Stopped);

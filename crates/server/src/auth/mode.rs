@@ -70,8 +70,8 @@ impl Auth {
             cached & 3
         } else {
             let auth_state = self.read_auth_state();
-            // Do not cache `Pending`. On a node that joins a cluster of an older release, any log
-            // entry can end that state, even one that does not change `auth_generation`.
+            // Do not cache `Pending`. On a node that joins a cluster that release 0.1 created, any
+            // log entry can end that state, even one that does not change `auth_generation`.
             if auth_state == AuthState::Pending {
                 return auth_state;
             }
@@ -112,12 +112,12 @@ mod tests {
     use std::thread;
 
     use quorate_core::command::{Command, Proposal, ProposalId};
-    use quorate_core::model::kv::AUTH_LEVEL;
     use quorate_core::time::{Revision, Timestamp};
+    use quorate_raft::membership::FLOOR_LEVEL;
 
     use super::*;
 
-    const BOOTSTRAP: Command = Command::Bootstrap { level: AUTH_LEVEL };
+    const BOOTSTRAP: Command = Command::Bootstrap { level: FLOOR_LEVEL };
 
     fn apply(store: &Store, revision: u64, command: Command) {
         let proposal = Proposal { id: ProposalId::default(), time: Timestamp::at(0), command };
@@ -168,7 +168,7 @@ mod tests {
     fn old_cluster_does_not_await_bootstrap() {
         let store = Store::default();
         assert_eq!(StoredMode::read(&store, false), StoredMode::Absent);
-        apply(&store, 1, Command::RaiseLevel { level: AUTH_LEVEL });
+        apply(&store, 1, Command::RaiseLevel { level: FLOOR_LEVEL });
         assert_eq!(StoredMode::read(&store, true), StoredMode::Absent);
     }
 }

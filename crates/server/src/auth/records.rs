@@ -113,12 +113,6 @@ impl Permission {
         self.action.contains(['v', 'm'])
     }
 
-    /// Returns the feature level at which every member understands this permission.
-    pub(crate) fn level(&self) -> u32 {
-        let is_new = self.has_config_action() || self.resource.trim() == "cluster/integrations";
-        if is_new { kv::OPERATIONS_LEVEL } else { kv::AUTH_LEVEL }
-    }
-
     /// Returns whether both permissions share an action on the same resource. Surrounding
     /// whitespace is ignored, and an empty namespace equals `public`.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {

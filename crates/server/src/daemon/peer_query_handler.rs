@@ -9,6 +9,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
+use quorate_raft::node::status::Role;
 use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
 
 use crate::api::grpc::Server;
@@ -188,7 +189,10 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             UNHEALTHY_CAUSES.encode(&causes)
         }
         PeerQuery::Progress => PROGRESS.encode(&health::local_progress(node)),
-        PeerQuery::LeaderStatus => LEADER_STATUS.encode(&node.is_leader().then(|| describe(node))),
+        PeerQuery::LeaderStatus => {
+            let is_leader = node.status().role == Role::Leader;
+            LEADER_STATUS.encode(&is_leader.then(|| describe(node)))
+        }
         PeerQuery::Alarms => ALARMS.encode(&health::local_alarms(node)),
         PeerQuery::ClientMetrics(ClientMetricsParams { ip, key }) => {
             CLIENT_METRICS.encode(&server.client_metrics(&ip, key.as_deref()).await)

@@ -47,8 +47,7 @@ pub(crate) mod validation;
 pub(crate) mod write_report;
 
 use quorate_core::command::{
-    Command, ConfigMetadata, ExpectedMd5, KEEP_TYPE_LEVEL, Outcome, Presence, Remove, RemoveGray,
-    Reply, WriteSource,
+    Command, ConfigMetadata, ExpectedMd5, Outcome, Presence, Remove, RemoveGray, Reply, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::GroupKey;
@@ -198,23 +197,19 @@ pub(crate) async fn await_types(
     Ok(())
 }
 
-/// If the request has no content type, keeps the stored type and uses it for validation.
+/// If the request has no content type, uses the stored one for validation. This node's copy may be
+/// outdated, so the state machine looks the type up again when it applies the command.
 pub(crate) fn resolve_type(
     node: &Node,
     key: &GroupKey,
     content_type: &mut ContentType,
-    metadata: &mut ConfigMetadata,
+    metadata: &ConfigMetadata,
 ) {
-    if !metadata.keeps_type {
-        return;
-    }
-    if let Some(existing) = node.store().config(key).0 {
+    if metadata.keeps_type
+        && let Some(existing) = node.store().config(key).0
+    {
         *content_type = existing.content_type();
     }
-    // This node's copy of the stored type may be outdated, so `keeps_type` tells the state machine
-    // to look it up when it applies the command. Until all members support that, the command
-    // carries the type known to this node.
-    metadata.keeps_type = node.feature_level() >= KEEP_TYPE_LEVEL;
 }
 
 /// Publishes a config and, if `wait` is set, waits for its listeners. A timeout of that wait is not

@@ -11,8 +11,7 @@ use bytes::Bytes;
 use quorate_core::command::{Command, Reply};
 use quorate_core::key::PUBLIC_NAMESPACE;
 use quorate_core::model::kv::{
-    KvEntry, KvKey, KvOp, LOCK_USER_LEVEL, Mutation, Precondition, SEPARATOR, Table,
-    split_lock_value,
+    KvEntry, KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table, split_lock_value,
 };
 use quorate_core::store::State;
 use quorate_core::time::{MonotonicTime, Revision, to_millis};
@@ -103,8 +102,8 @@ async fn write(
 }
 
 /// Returns the stored value of a lock: its holder, followed by the caller's user name.
-fn stored_value(node: &Node, holder: &str, caller: &Caller) -> Bytes {
-    match caller.user().filter(|_| node.feature_level() >= LOCK_USER_LEVEL) {
+fn stored_value(holder: &str, caller: &Caller) -> Bytes {
+    match caller.user() {
         Some(user) => format!("{holder}{SEPARATOR}{user}").into(),
         None => holder.to_owned().into(),
     }
@@ -132,7 +131,7 @@ pub(crate) async fn acquire(
     ttl: Duration,
     deadline: Instant,
 ) -> Result<Revision, OperationError> {
-    let mutation = put_with_ttl(stored_value(node, &owner.0, caller), ttl);
+    let mutation = put_with_ttl(stored_value(&owner.0, caller), ttl);
     Ok(write(node, name, Precondition::Absent, mutation, deadline).await?.revision)
 }
 

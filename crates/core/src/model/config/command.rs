@@ -29,7 +29,6 @@ pub struct ConfigMetadata {
     /// The encrypted key of client-encrypted content (Nacos's `encryptedDataKey`), or empty.
     pub encrypted_data_key: String,
     /// Whether an existing config keeps its content type, because the request specified none.
-    /// Requires feature level 7.
     pub keeps_type: bool,
 }
 
@@ -132,7 +131,7 @@ pub struct Remove {
     /// The author of the write.
     pub source: WriteSource,
     /// For a compare-and-set, the MD5 that the stored content must have. Ignored if the config does
-    /// not exist. Requires feature level 3.
+    /// not exist.
     pub expected: Option<ExpectedMd5>,
     /// Whether the config must exist.
     pub presence: Presence,

@@ -232,7 +232,7 @@ impl State {
     ) {
         let is_rollout =
             matches!(&payload, HistoryPayload::Gray(gray) if gray.rule.rollout_id().is_some());
-        if self.header.cluster.feature_level < history::LEVEL || is_rollout {
+        if !self.records_history() || is_rollout {
             return;
         }
         let WriteContext { source, cause, revision, parts } = context;

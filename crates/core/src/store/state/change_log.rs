@@ -7,8 +7,11 @@ use prost::Message;
 
 use super::{HistoryLoss, HistoryMeasure, State};
 use crate::key::GroupKey;
-use crate::model::history::{HistoryFloor, LowestVersionLimit, NAMESPACE_FLOOR_LEVEL, TrimHistory};
-use crate::model::kv::{KvEntry, KvKey, OPERATIONS_LEVEL, Table};
+use crate::model::history::{
+    self, HistoryFloor, LowestVersionLimit, NAMESPACE_FLOOR_LEVEL, RECORDED_FLOOR_LEVEL,
+    TrimHistory,
+};
+use crate::model::kv::{KvEntry, KvKey, Table};
 use crate::store::HistoryEntry;
 use crate::time::Revision;
 
@@ -74,6 +77,12 @@ impl State {
         self.history_index.select_evictions(measure, target)
     }
 
+    /// Returns whether writes are added to the history. The entries of the oldest logs are not.
+    #[must_use]
+    pub const fn records_history(&self) -> bool {
+        self.header.cluster.feature_level >= history::LEVEL
+    }
+
     /// Returns whether the feature level allows eviction by namespace.
     #[must_use]
     pub const fn has_namespace_floors(&self) -> bool {
@@ -110,7 +119,8 @@ impl State {
 
     /// Returns the floor if the feature level makes it part of the replicated state.
     pub(super) fn replicated_history_floor(&self) -> Option<HistoryFloor> {
-        (self.header.cluster.feature_level >= OPERATIONS_LEVEL).then_some(self.history_index.floor)
+        (self.header.cluster.feature_level >= RECORDED_FLOOR_LEVEL)
+            .then_some(self.history_index.floor)
     }
 
     /// Returns the lowest version limit that has removed history entries, or `None` below feature

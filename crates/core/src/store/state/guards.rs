@@ -4,22 +4,23 @@
 use super::State;
 use crate::command::{
     ChangeItem, Command, GrayChange, Outcome, Publish, PublishGray, Remove, RemoveGray, Reply,
-    TRANSACTION_LEVEL, Transaction,
+    Transaction,
 };
 use crate::key::GroupKey;
 use crate::model::config::ConfigEntry;
 use crate::model::gray::ROLLOUT;
 use crate::model::policy::is_policy_key;
+use crate::model::transaction::POLICY_LEVEL;
 use crate::time::Revision;
 
 impl State {
     /// Returns whether any namespace has a policy. O(1).
     ///
-    /// Below feature level 9, a config with a policy's name is an ordinary config, because older
-    /// releases apply the same log.
+    /// Below feature level 9, a config with a policy's name is an ordinary config, so that an old
+    /// log replays to the same state.
     #[must_use]
     pub fn has_policies(&self) -> bool {
-        !self.policies.is_empty() && self.header.cluster.feature_level >= TRANSACTION_LEVEL
+        !self.policies.is_empty() && self.header.cluster.feature_level >= POLICY_LEVEL
     }
 
     /// Returns the config that holds a namespace's policy.

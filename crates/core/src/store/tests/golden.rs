@@ -325,6 +325,23 @@ fn any_command(random: &mut Random, number: u64) -> Command {
     }
 }
 
+/// Returns the lowest feature level whose logs can contain a result of [`any_command`].
+fn first_level_of(command: &Command) -> u32 {
+    let is_plain = matches!(
+        command,
+        Command::Publish(Publish { cause: Cause::Publish, .. })
+            | Command::Remove(Remove { cause: Cause::Publish, .. })
+            | Command::RaiseLevel { .. }
+    );
+    if is_plain {
+        1
+    } else if matches!(command, Command::KvTransaction(_)) {
+        4
+    } else {
+        3
+    }
+}
+
 #[test]
 fn long_command_sequence_matches_golden_replies_and_state() {
     let mut fixture = GoldenFixture::default();
@@ -341,7 +358,7 @@ fn long_command_sequence_matches_golden_replies_and_state() {
             _ => any_command(&mut random, number),
         };
         // Skip commands above the cluster's feature level.
-        if command.level() > fixture.state.header().cluster.feature_level.max(2) {
+        if first_level_of(&command) > fixture.state.header().cluster.feature_level.max(2) {
             continue;
         }
         transcript.extend_from_slice(&fixture.apply(&fixture.proposal(command)));

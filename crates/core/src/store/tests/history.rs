@@ -102,7 +102,7 @@ fn is_known_at_level_7(command: &Command) -> bool {
 }
 
 #[test]
-fn note_requires_level_8_and_is_hashed() {
+fn note_has_its_own_record_type_and_is_hashed() {
     let with_note = |mut command: Command| {
         if let Command::Publish(Publish { source, .. })
         | Command::Remove(Remove { source, .. })
@@ -117,10 +117,10 @@ fn note_requires_level_8_and_is_hashed() {
     for command in [publish(1, "a", None), gray(1, rule(0), "b"), remove_gray(1, "beta"), remove(1)]
     {
         let mut plain = HistoryFixture { state: noted.state.clone(), last: noted.last };
-        assert!(command.level() < 8 && is_known_at_level_7(&command));
+        assert!(is_known_at_level_7(&command));
         plain.apply(command.clone());
         let command = with_note(command);
-        assert_eq!((command.level(), is_known_at_level_7(&command)), (8, false));
+        assert!(!is_known_at_level_7(&command));
         let encoded =
             encode_proposal(ProposalId::default(), Timestamp::at(1), &encode_command(&command));
         noted.apply(decode_proposal(encoded).unwrap().command);
@@ -131,7 +131,7 @@ fn note_requires_level_8_and_is_hashed() {
     }
     let Command::Remove(part) = with_note(remove(1)) else { unreachable!() };
     let changes = Command::Changes(vec![ChangeItem::Remove(part)]);
-    assert_eq!((changes.level(), is_known_at_level_7(&changes)), (8, false));
+    assert!(!is_known_at_level_7(&changes));
     assert_eq!(decode_proposal(encode_command(&changes)).unwrap().command, changes);
 }
 

@@ -133,12 +133,11 @@ fn auth_generation_increases_on_auth_writes() {
         let mutation = Mutation::Put { value: Bytes::new(), ttl_ms: None };
         let write = KvOp { key: KvKey::new(table, "x"), precondition: Precondition::Any, mutation };
         let command = Command::KvTransaction(vec![write]);
-        let level = command.level();
         store.apply().proposal(Revision(revision), &proposal(revision, 0, command));
-        (level, store.auth_generation())
+        store.auth_generation()
     };
-    assert_eq!([write(Table::Lock, 1), write(Table::User, 2)], [(4, 0), (7, 1)]);
-    assert_eq!([write(Table::Switches, 3), write(Table::Token, 4)], [(4, 1), (7, 2)]);
+    assert_eq!([write(Table::Lock, 1), write(Table::User, 2)], [0, 1]);
+    assert_eq!([write(Table::Switches, 3), write(Table::Token, 4)], [1, 2]);
     store.replace(State::default());
     assert_eq!(store.auth_generation(), 3);
 }

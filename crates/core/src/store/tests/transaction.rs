@@ -209,7 +209,7 @@ fn policy_has_no_effect_below_level_9() {
 }
 
 #[test]
-fn new_rules_and_causes_require_level_9() {
+fn label_rules_and_restores_apply_at_level_9() {
     let labels = GrayRule::Labels("zone=a".parse().unwrap());
     let mut noted = gray(labels, "x");
     noted.source.note = "why".to_owned();
@@ -220,7 +220,6 @@ fn new_rules_and_causes_require_level_9() {
         Command::Changes(vec![ChangeItem::Remove(restore)]),
         Command::Transaction(Box::default()),
     ] {
-        assert_eq!(command.level(), 9, "{command:?}");
         assert_eq!(Replica::at_level(9).apply(command).0, Outcome::Done);
     }
 }

@@ -362,7 +362,6 @@ fn to_grpc_error(failure: &OperationError) -> GrpcError {
         OperationError::Exists { .. }
         | OperationError::NotFound { .. }
         | OperationError::InUse
-        | OperationError::FeatureLevel { .. }
         | OperationError::Superseded { .. }
         | OperationError::Propose { .. }
         | OperationError::History

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::model::kv::AUTH_LEVEL;
 use quorate_core::store::{ChangeSummary, State};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
@@ -104,7 +103,7 @@ pub(crate) async fn list(
     let PeerResponses { responses, silent_nodes } = AUDIT_RECORDS.query_all(node, query).await;
     for NodeAuditRecords(events, is_node_cut, found) in responses {
         horizons.extend(events.first().filter(|_| is_node_cut).map(|it| it.time_ms));
-        // A node with an older release applies only part of the filter, so filter again.
+        // A 0.8.0 node applies only part of the filter, so filter again.
         records.extend(events.into_iter().filter(|record| filter.matches(record)));
         let FoundChanges { changes: copies, horizon_ms } = found.unwrap_or_default();
         for change in copies {
@@ -139,11 +138,6 @@ struct FoundRecords {
 
 /// Appends an event to the replicated audit log. Returns false if it may not have been written.
 pub(crate) async fn replicate(node: &Node, audit: &AuditLog, event: &AuditEvent) -> bool {
-    // Members that run an older release cannot apply these records, so do not propose them until
-    // the cluster has reached the feature level.
-    if node.store().feature_level() < AUTH_LEVEL {
-        return false;
-    }
     let until = Instant::now() + REPLICATION_TIMEOUT;
     let event = event.clone().truncated();
     let node_id = audit.node.clone();

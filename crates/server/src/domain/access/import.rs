@@ -116,10 +116,6 @@ pub(crate) async fn import(
     }
     let ids = users.iter().map(|_| random_id()).collect::<Result<Vec<_>, _>>()?;
     let permissions = roles.iter().flat_map(|role| &role.permissions);
-    let valid = permissions.clone().filter(|it| it.has_valid_action());
-    if let Some(level) = valid.map(Permission::level).max() {
-        transaction.check_level(level).await?;
-    }
     let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
     let unsupported: Vec<_> = unsupported.cloned().collect();
     let state = transaction.node.store().snapshot();

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::model::kv::{AUTH_LEVEL, KvOp};
+use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::to_millis;
 
@@ -78,8 +78,7 @@ pub(crate) async fn rotate_keys(
 /// The system random number generator failed.
 pub fn rotation_for_restore(state: &State) -> io::Result<Option<Command>> {
     let fresh = random_string(16).map_err(io::Error::other)?;
-    let has_logins = state.header().cluster.feature_level >= AUTH_LEVEL;
-    Ok(has_logins.then(|| Command::KvTransaction(vec![rotation(state, &fresh, MAX_TOKEN_TTL)])))
+    Ok(Some(Command::KvTransaction(vec![rotation(state, &fresh, MAX_TOKEN_TTL)])))
 }
 
 /// Returns the write that makes `fresh` the current salt. The previous one is valid for `overlap`.

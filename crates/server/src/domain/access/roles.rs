@@ -132,7 +132,6 @@ pub(crate) async fn grant(
              public:*:lock/NAME"
         ));
     }
-    transaction.check_level(permission.level()).await?;
     transaction
         .commit("role grant", &format!("{role}: {resource} {action}"), |state| {
             let (mut record, revision) = match read_versioned::<Role>(state, &role_key(role)) {

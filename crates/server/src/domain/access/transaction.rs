@@ -11,7 +11,7 @@ use crate::audit::{Actor, AuditEvent, AuditRecord, replicated};
 use crate::auth::credentials::tokens::RandomError;
 use crate::auth::{Auth, AuthUnavailable, records};
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::operation::propose::{require_level, update_kv};
+use crate::domain::operation::propose::update_kv;
 use crate::platform::clock;
 
 /// The reason an access control change failed.
@@ -124,11 +124,6 @@ impl AccessTransaction<'_> {
             Ok((writes, has_writes))
         };
         self.commit(action, resource, with_result).await
-    }
-
-    /// Fails unless every member supports a feature level.
-    pub(super) async fn check_level(self, required: u32) -> Result<(), OperationError> {
-        require_level(self.node, required, self.deadline).await
     }
 
     fn record(&self, actor: &Actor, action: &str, resource: &str) -> AuditRecord {

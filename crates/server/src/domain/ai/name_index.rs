@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use quorate_core::content::Md5;
 use quorate_core::key::{Group, GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
-use quorate_core::model::history;
 use quorate_core::store::{State, Store};
 
 use super::mcp::layout::{INDEX_GROUP, INDEX_SUFFIX};
@@ -102,8 +101,8 @@ impl NamespaceNames {
 struct IndexedNamespaces {
     /// Only namespaces with documents are kept, so requests for others use no memory.
     namespaces: HashMap<Box<str>, NamespaceNames>,
-    /// The ID of the last history entry that the namespaces reflect, or `None` if the cluster's
-    /// feature level was too low for a history.
+    /// The ID of the last history entry that the namespaces reflect, or `None` if the state recorded no
+    /// history yet.
     history_id: Option<u64>,
 }
 
@@ -111,7 +110,7 @@ impl IndexedNamespaces {
     fn catch_up(&mut self, state: &State) {
         let floor = state.history_loss(|_| true).floor.id;
         let newest = state.all_history().next_back().map_or(floor, |entry| entry.id.max(floor));
-        let has_history = state.header().cluster.feature_level >= history::LEVEL;
+        let has_history = state.records_history();
         let previous = std::mem::replace(&mut self.history_id, has_history.then_some(newest));
         // Entries above the floor are removed only while their config has a newer entry, so every
         // changed key is still in the history.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use quorate_core::encryption::{KeyFingerprint, KeyId};
-use quorate_core::model::kv::OPERATIONS_LEVEL;
 use quorate_core::time::Revision;
 use quorate_raft::encryption::report::{KeyReport, RewritePhase};
 use quorate_raft::encryption::rotation::RotationError;
@@ -13,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::operation::propose::require_level;
 
 /// Time added to a write's deadline for asking the members for their keys.
 const KEY_CHECK_TIME: Duration = Duration::from_secs(3);
@@ -32,7 +30,7 @@ pub enum NodeEncryptionState {
     Rewriting,
     /// The last attempt to rewrite files failed.
     Blocked,
-    /// The member is unreachable, or runs an older release.
+    /// The member is unreachable.
     #[default]
     #[serde(other)]
     Unknown,
@@ -75,7 +73,6 @@ pub(crate) async fn rotate(
     deadline: Instant,
 ) -> Result<Revision, RotateKeyError> {
     node.read_barrier(deadline).await?;
-    require_level(node, OPERATIONS_LEVEL, deadline).await?;
     node.rotate_key(id, deadline + KEY_CHECK_TIME).await.map_err(|error| match error {
         RotationError::Propose(cause) => {
             OperationError::Propose { subject: Subject::EncryptionKey, cause }.into()

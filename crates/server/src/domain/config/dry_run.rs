@@ -98,11 +98,9 @@ pub(crate) async fn predict(
         .filter(|it| matches!(it, OperationError::Policy { .. }))
         .map(ToString::to_string);
     let (applied, _) = node.store().snapshot().dry_run(&command);
-    let can_be_applied = propose::check_level(node, &command, deadline).await;
     // If the publish has both a conflict and a validation error, report the conflict, because it
     // means that the content was based on an outdated version.
-    let result = can_be_applied
-        .and_then(|()| propose::reply_to_result(applied.reply, Subject::Config(key.clone())))
+    let result = propose::reply_to_result(applied.reply, Subject::Config(key.clone()))
         .and(checked)
         .and(verdict)
         .and_then(|()| propose::check_quota(node, Subject::Config(key.clone()), &command));

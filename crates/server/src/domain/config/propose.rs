@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
-    WriteMode, check_level, is_conflict, predict_reply, propose_in_turn, reply_to_result,
+    WriteMode, is_conflict, predict_reply, propose_in_turn, reply_to_result,
 };
 use crate::domain::policy::enforce::{
     PolicyDecision, PolicyOverride, WrittenPart, decide_current, involves_policy, parts,
@@ -37,7 +37,6 @@ pub(crate) async fn propose_config_write(
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     if !node.store().with_state(|state| involves_policy(state, &command)) {
-        check_level(node, &command, deadline).await?;
         let reply = propose_in_turn(node, &subject, encode_command(&command), deadline).await?;
         // A policy that this node had not applied yet makes the write take the path below.
         if reply.outcome != Outcome::PolicyChanged {
@@ -82,7 +81,6 @@ pub(crate) async fn rehearse(
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
     if exceptions.is_empty() && !node.store().with_state(|state| involves_policy(state, &command)) {
-        check_level(node, &command, deadline).await?;
         return reply_to_result(predict_reply(node, &subject, &command)?, subject);
     }
     Box::pin(write_transaction(node, subject, &command, exceptions, WriteMode::DryRun, deadline))
@@ -127,7 +125,6 @@ async fn write_transaction(
             transaction.kv.push(ring::append(event));
         }
         let transaction = Command::Transaction(Box::new(transaction));
-        check_level(node, &transaction, deadline).await?;
         let reply = match mode {
             WriteMode::DryRun => predict_reply(node, &subject, &transaction)?,
             WriteMode::Commit => {

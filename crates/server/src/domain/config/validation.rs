@@ -48,7 +48,6 @@ use crate::document::format::DocumentFormat;
 use crate::document::pitfall::Pitfall;
 use crate::document::readers;
 use crate::domain::operation::error::OperationError;
-use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::operation::rule_patterns::{ConfigPattern, InvalidPattern};
 use crate::domain::policy;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
@@ -413,19 +412,14 @@ pub(crate) async fn check(
         let read = move |memory| {
             let rules = ValidationRules::read(&content, memory)?;
             patterns(&content).iter().try_for_each(ConfigPattern::check)?;
-            rules.check_limits().map(|()| rules.strict)
+            rules.check_limits()
         };
         let read = WORK_QUEUE.run_growing(WorkClass::Write, bytes, read, |read| {
             read.as_ref().is_err_and(RulesError::is_over_limit)
         });
-        // An older node skips all validation if the rules have a field that it does not know.
-        let required = DELIVERY_LEVEL;
-        let has = node.feature_level();
-        return match read.await? {
-            Ok(Some(_)) if has < required => Err(OperationError::FeatureLevel { required, has }),
-            Ok(_) => Ok(()),
-            Err(reason) => Err(invalid(format!("invalid validation rules: {reason}"))),
-        };
+        return read
+            .await?
+            .map_err(|reason| invalid(format!("invalid validation rules: {reason}")));
     }
     let (Some(rules), _) = node.store().config(&rules_key) else { return Ok(()) };
     if cached(rules.md5()).is_some_and(|rules| !rules.covers(key, kind)) {

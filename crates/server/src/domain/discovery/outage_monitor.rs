@@ -27,7 +27,6 @@ use crate::domain::events::invalidation::InvalidationSubject;
 use crate::domain::events::ring;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::kv;
-use crate::domain::operation::propose::DELIVERY_LEVEL;
 use crate::domain::operation::turns::in_turns;
 use crate::domain::service_records;
 use crate::domain::service_records::Service;
@@ -108,9 +107,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
         let explained = monitor.find_failed_starts().await;
         monitor.detect().await;
         let due = monitor.debounce(&explained);
-        // An older release would show the event to viewers who may not read the service.
-        let may_announce = is_leader && node.feature_level() >= DELIVERY_LEVEL;
-        if !may_announce {
+        if !is_leader {
             monitor.announced.clear();
         } else if !due.is_empty()
             && let Err(error) = monitor.announce(due).await

@@ -15,7 +15,7 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
-use crate::domain::operation::propose::{DELIVERY_LEVEL, update_kv};
+use crate::domain::operation::propose::update_kv;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::service_records::{
     self, Cluster, Selector, Service, ServiceSettings, Versioned,
@@ -120,22 +120,11 @@ pub(crate) async fn set_cluster(
         let text = format!("service not found groupName: {group},serviceName: {service}");
         return Err(NamingError::new(NamingCode::Server, text));
     }
-    check_feature_level(node, &cluster)?;
     change(node, key, deadline, |mut before| {
         before.clusters.insert(name.to_owned(), cluster.clone());
         before
     })
     .await
-}
-
-/// Rejects a timeout while an older node would ignore it, and drop it when it rewrites the settings.
-pub(super) fn check_feature_level(node: &Node, cluster: &Cluster) -> Result<(), OperationError> {
-    let required = DELIVERY_LEVEL;
-    let has = node.feature_level();
-    if cluster.timeout_ms.is_some() && has < required {
-        return Err(OperationError::FeatureLevel { required, has });
-    }
-    Ok(())
 }
 
 /// Deletes a service that has no instances, with its settings, overrides and outage.
@@ -160,7 +149,7 @@ pub(crate) async fn remove(
     let prefix = format!("{}{SEPARATOR}", key.as_str());
     let overrides =
         state.kv_entries_with_prefix(Table::Overlay, &prefix).map(|(key, _)| key.clone());
-    let outage = (node.feature_level() >= DELIVERY_LEVEL).then(|| outage_record::key(key));
+    let outage = [outage_record::key(key)];
     let cells = std::iter::once(service_records::service_key(key)).chain(overrides).chain(outage);
     let delete = |key| KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete };
     write_kv(node, key, cells.map(delete).collect(), deadline).await?;

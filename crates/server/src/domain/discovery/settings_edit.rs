@@ -167,7 +167,6 @@ pub(crate) async fn edit(
         };
         edit.apply(&mut settings, max_metadata)?;
         if let Some(cluster) = edit.cluster().and_then(|it| settings.clusters.get(&it.name)) {
-            services::check_feature_level(node, cluster)?;
             // Such a checker makes the server send headers or SQL to any registered address.
             if cluster.checker.sends_custom_data() {
                 caller

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
-use quorate_core::model::history;
 use quorate_core::model::namespace::Namespace;
 use quorate_core::naming::ServiceKey;
 use quorate_core::naming::registry::node_records::SetId;
@@ -311,9 +310,7 @@ fn written_since(state: &State, revision: Revision) -> Option<BTreeMap<GroupKey,
         return Some(written);
     }
     let floor = state.history_loss(|_| true).floor;
-    if state.header().cluster.feature_level < history::LEVEL
-        || floor.id > 0 && revision < floor.revision
-    {
+    if !state.records_history() || floor.id > 0 && revision < floor.revision {
         return None;
     }
     let mut oldest = None;

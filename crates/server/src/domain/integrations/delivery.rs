@@ -148,7 +148,6 @@ impl Integrations {
         actor: Option<&str>,
         deadline: Instant,
     ) -> Result<TestDelivery, IntegrationError> {
-        self.require_level(deadline).await?;
         self.node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         let hook = records::require::<Webhook>(&self.node.store().snapshot(), name)?;
         let random = random_id().map_err(|_| IntegrationError::Random)?;

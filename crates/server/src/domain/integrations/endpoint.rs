@@ -15,7 +15,6 @@ use super::masked_url::{MASK, mask_url};
 use super::records::{self, IntegrationRecord, NamedRecord};
 use crate::codec::glob;
 use crate::domain::events::filter::check_pattern;
-use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
 use crate::platform::http_client::Url;
 
 const MAX_URL_BYTES: usize = 2048;
@@ -30,7 +29,7 @@ pub(crate) struct OutboundEndpoint {
     pub(super) namespaces: String,
     /// The encrypted value of the `Authorization` header.
     authorization: Option<String>,
-    /// The encrypted values of the extra headers, by lowercase name. Requires [`DELIVERY_LEVEL`].
+    /// The encrypted values of the extra headers, by lowercase name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
 }
@@ -70,8 +69,7 @@ pub struct EndpointRequest {
     #[serde(default)]
     pub keep_authorization: bool,
     /// Extra request headers, such as X-Scope-OrgID. The values are stored encrypted and never
-    /// returned. Requires feature level 10.
-    // Unused fields are omitted, because older servers reject them.
+    /// returned.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, schemars(extend("additionalProperties" = {
         "type": "string", "maxLength": 2048,
@@ -224,9 +222,6 @@ impl Integrations {
         let authorization =
             request.authorization.as_deref().map(parse_authorization).transpose()?;
         let headers = parse_headers(&request.headers)?;
-        if !headers.is_empty() {
-            require_level(&self.node, DELIVERY_LEVEL, deadline).await?;
-        }
         let decide = |state: &State| -> Result<_, IntegrationError> {
             let stored = records::find::<OutboundEndpoint>(state, name).map(|it| it.record);
             let mut endpoint = OutboundEndpoint {

@@ -1,8 +1,6 @@
 //! Reads and writes the JSON records of the integration table.
 
-use quorate_core::model::kv::{
-    KvEntry, KvKey, KvOp, Mutation, OPERATIONS_LEVEL, Precondition, SEPARATOR, Table,
-};
+use quorate_core::model::kv::{KvEntry, KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use serde::Serialize;
@@ -113,25 +111,12 @@ pub(super) fn upsert<T: IntegrationRecord>(
 }
 
 impl Integrations {
-    /// Waits until the cluster supports endpoints, webhooks and watches.
-    ///
-    /// # Errors
-    /// [`OperationError::FeatureLevel`] if a member runs an older release.
-    pub(crate) async fn require_level(&self, deadline: Instant) -> Result<(), OperationError> {
-        if self.node.wait_for_level(OPERATIONS_LEVEL, deadline).await {
-            return Ok(());
-        }
-        let has = self.node.feature_level();
-        Err(OperationError::FeatureLevel { required: OPERATIONS_LEVEL, has })
-    }
-
     /// Commits the write that `decide` derives from the latest state, and returns its result.
     pub(super) async fn administer<T>(
         &self,
         deadline: Instant,
         mut decide: impl FnMut(&State) -> Result<(KvOp, T), IntegrationError>,
     ) -> Result<T, IntegrationError> {
-        self.require_level(deadline).await?;
         // Without this, a follower could report a record that was just created as missing.
         self.node.read_barrier(deadline).await.map_err(OperationError::Read)?;
         let with_version = |state: &State| -> Result<_, IntegrationError> {

@@ -20,7 +20,6 @@ use crate::auth::Caller;
 use crate::domain::events::cursor::{EventId, FeedCursor};
 use crate::domain::events::filter::{FeedConsumer, FeedFilter};
 use crate::domain::events::reader::{FeedReader, FeedStep};
-use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
 use crate::platform::clock;
 
 /// Time after a rotation for which requests are also signed with the previous secret.
@@ -32,7 +31,6 @@ const ROTATION_OVERLAP: Duration = Duration::from_hours(24);
 pub(super) struct Webhook {
     pub(super) endpoint: String,
     pub(super) filter: FeedFilter,
-    /// A chat format requires [`DELIVERY_LEVEL`].
     #[serde(skip_serializing_if = "WebhookFormat::is_standard")]
     pub(super) format: WebhookFormat,
     /// The encrypted signing secret. It is empty if a chat bot has none.
@@ -72,7 +70,7 @@ pub(super) struct DeliveryFailure {
     pub(super) since_ms: u64,
     /// The message of the last error.
     pub(super) error: String,
-    /// Absent if a node of an earlier release recorded the failure.
+    /// Absent from the records that earlier releases stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<DeliveryCause>,
 }
@@ -224,9 +222,6 @@ impl Integrations {
     ) -> Result<WebhookSummary, IntegrationError> {
         let WebhookRequest { endpoint, types, namespace, group, data_id, format, secret } = request;
         let filter = FeedFilter::new(types, [namespace, group, data_id])?;
-        if format.is_some_and(|it| !it.is_standard()) {
-            require_level(&self.node, DELIVERY_LEVEL, deadline).await?;
-        }
         let decide = |state: &State| -> Result<_, IntegrationError> {
             records::require::<OutboundEndpoint>(state, &endpoint)?;
             let existing = records::find::<Webhook>(state, name).map(|it| it.record);

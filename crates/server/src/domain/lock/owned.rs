@@ -62,10 +62,10 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    fn put_for(&self, node: &Node, caller: &Caller, ttl: Duration) -> Mutation {
+    fn put_for(&self, caller: &Caller, ttl: Duration) -> Mutation {
         // Serializing a string and an integer cannot fail.
         let holder = serde_json::to_string(self).unwrap_or_default();
-        put_with_ttl(stored_value(node, &holder, caller), ttl)
+        put_with_ttl(stored_value(&holder, caller), ttl)
     }
 }
 
@@ -113,7 +113,7 @@ pub(crate) async fn acquire(
             None if is_taken => return Ok((Vec::new(), None)),
             None => (1, Precondition::Absent, ttl),
         };
-        let mutation = Ownership { owner: owner.0.clone(), count }.put_for(node, caller, ttl);
+        let mutation = Ownership { owner: owner.0.clone(), count }.put_for(caller, ttl);
         Ok((vec![KvOp { key: key.clone(), precondition: expected, mutation }], Some(count)))
     });
     match taken.await {
@@ -160,7 +160,7 @@ pub(crate) async fn renew(
     deadline: Instant,
 ) -> Result<bool, OperationError> {
     let renewed = change(node, lock, owner, deadline, |current, _| {
-        (current.count, current.put_for(node, lock.caller, ttl))
+        (current.count, current.put_for(lock.caller, ttl))
     });
     Ok(renewed.await?.is_some())
 }
@@ -176,7 +176,7 @@ pub(crate) async fn release(
         0 => (0, Mutation::Delete),
         count => {
             let left = left.max(Duration::from_millis(1));
-            (count, Ownership { count, ..current }.put_for(node, lock.caller, left))
+            (count, Ownership { count, ..current }.put_for(lock.caller, left))
         }
     })
     .await

@@ -163,14 +163,6 @@ pub enum OperationError {
         part: u64,
         key: GroupKey,
     },
-    /// A cluster member is too old to apply the command.
-    #[error("this operation requires feature level {required}, but the cluster is at level {has}")]
-    FeatureLevel {
-        /// The level that the command requires.
-        required: u32,
-        /// The cluster's level.
-        has: u32,
-    },
     /// A metadata field exceeds its limit.
     #[error("{0}")]
     FieldTooLong(String),
@@ -255,8 +247,7 @@ impl OperationError {
                 StatusCode::PAYLOAD_TOO_LARGE
             }
             Self::NotFound { .. } => StatusCode::NOT_FOUND,
-            Self::FeatureLevel { .. }
-            | Self::Superseded { .. }
+            Self::Superseded { .. }
             | Self::Propose { .. }
             | Self::Read(_)
             | Self::Work(_)
@@ -280,7 +271,6 @@ impl OperationError {
             | Self::InUse
             | Self::PolicyChanged
             | Self::InRollout { .. }
-            | Self::FeatureLevel { .. }
             | Self::FieldTooLong(_)
             | Self::FieldDoesNotFit { .. }
             | Self::InvalidNote
@@ -312,10 +302,6 @@ impl OperationError {
             | Self::InvalidNote
             | Self::OverCapacity { .. }
             | Self::History => self.to_string(),
-            Self::FeatureLevel { .. } => format!(
-                "{self}; upgrade all members first, and run `quorate cluster finish-upgrade` if \
-                 the level is held"
-            ),
             Self::Superseded { subject } => {
                 format!("data publish outcome unknown, {}", subject.as_field())
             }
@@ -345,6 +331,10 @@ fn propose_message(subject: &Subject, cause: &ProposeError) -> String {
         ProposeError::DiskFull | ProposeError::TooManyOpenFiles => {
             format!("{cause}, data not published, {field}")
         }
+        ProposeError::FeatureLevel { .. } => format!(
+            "{cause}; upgrade all members first, and run `quorate cluster finish-upgrade` if the \
+             level is held"
+        ),
         ProposeError::NoMajority { .. } => {
             format!("data publish failed, caused failed to notify majority, {field}")
         }

@@ -19,10 +19,6 @@ use super::error::{OperationError, Subject};
 use crate::platform::fair_queue::{FairQueue, QueueSize};
 use crate::platform::request_tenant;
 
-/// The feature level from which the records of rollouts, webhooks and endpoints may have fields that
-/// release 0.3 ignores or cannot decode.
-pub(crate) const DELIVERY_LEVEL: u32 = 10;
-
 /// A write takes one slot, and one more for each time that it has this size. All slots together hold
 /// 8 MiB, which is what another tenant's write can have ahead of it.
 const SLOT_BYTES: usize = 4 << 10;
@@ -99,7 +95,7 @@ pub(crate) const fn is_conflict(failure: &OperationError) -> bool {
     )
 }
 
-/// Proposes a command if the cluster supports it, and converts a rejection to an error.
+/// Proposes a command, and converts a rejection to an error.
 ///
 /// # Errors
 /// The [`OperationError`] variant indicates whether the write may have been applied.
@@ -109,7 +105,6 @@ pub(crate) async fn propose(
     command: Command,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
-    check_level(node, &command, deadline).await?;
     let encoded = encode_command(&command);
     drop(command);
     let reply = propose_in_turn(node, &subject, encoded, deadline).await?;
@@ -171,33 +166,6 @@ pub(crate) fn check_quota(
     command: &Command,
 ) -> Result<(), OperationError> {
     node.check_quota(command).map_err(|cause| OperationError::Propose { subject, cause })
-}
-
-/// Waits until the cluster's feature level supports a command.
-///
-/// # Errors
-/// [`OperationError::FeatureLevel`] if a member runs a Quorate version that is too old.
-pub(crate) async fn check_level(
-    node: &Node,
-    command: &Command,
-    deadline: Instant,
-) -> Result<(), OperationError> {
-    require_level(node, command.level(), deadline).await
-}
-
-/// Waits until the cluster has a feature level.
-///
-/// # Errors
-/// [`OperationError::FeatureLevel`] if a member runs a Quorate version that is too old.
-pub(crate) async fn require_level(
-    node: &Node,
-    required: u32,
-    deadline: Instant,
-) -> Result<(), OperationError> {
-    if node.wait_for_level(required, deadline).await {
-        return Ok(());
-    }
-    Err(OperationError::FeatureLevel { required, has: node.feature_level() })
 }
 
 /// Converts the state machine's reply to a result, in which a rejected command is an error.

@@ -11,14 +11,10 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::emergency::Emergency;
-use super::fields::parse_json;
 use super::freeze_end;
-use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::policy_violation::{DirectWrite, PolicyViolation};
-use crate::domain::operation::propose::DELIVERY_LEVEL;
-use crate::domain::policy::strategy::Strategy;
 
 /// The exceptions to a policy that a write has requested.
 #[derive(Debug, Clone, Copy, Default)]
@@ -157,32 +153,6 @@ impl WrittenPart<'_> {
     }
 }
 
-/// Rejects a policy that an older node could not parse, because that node would block all writes.
-///
-/// # Errors
-/// [`OperationError::FeatureLevel`].
-pub(crate) fn check_policy_level(
-    node: &Node,
-    key: &GroupKey,
-    content: &[u8],
-) -> Result<(), OperationError> {
-    /// The level from which a strategy may omit `steps`.
-    const DEFAULT_STEPS_LEVEL: u32 = 11;
-    let has = node.feature_level();
-    let policy = (has < DEFAULT_STEPS_LEVEL && is_policy_key(key)).then(|| parse_stored(content));
-    let Some(Ok(policy)) = policy else { return Ok(()) };
-    let json = parse_json(content).unwrap_or_default();
-    let written = json.get("strategies").and_then(|it| it.as_object());
-    let required = if written.is_some_and(|all| all.values().any(|it| it.get("steps").is_none())) {
-        DEFAULT_STEPS_LEVEL
-    } else if policy.strategies.values().any(Strategy::has_probe) {
-        DELIVERY_LEVEL
-    } else {
-        0
-    };
-    if has < required { Err(OperationError::FeatureLevel { required, has }) } else { Ok(()) }
-}
-
 /// Checks the parts against the policies that this node has applied.
 fn decide<'a>(
     node: &Node,
@@ -193,9 +163,6 @@ fn decide<'a>(
     let mut unfrozen = None;
     let now_ms = node.date().0;
     for (position, part) in (1..).zip(parts) {
-        if let PartKind::Publish(content) = part.kind {
-            check_policy_level(node, part.key, content)?;
-        }
         let namespace = part.key.namespace();
         let policy =
             policies.entry(namespace).or_insert_with(|| NamespacePolicy::current(node, namespace));

@@ -87,9 +87,10 @@ pub(super) fn preconditions(state: &State, rollout: &Rollout) -> Vec<KvOp> {
 #[cfg(test)]
 mod tests {
     use quorate_core::command::{Command, Outcome, Proposal, ProposalId};
-    use quorate_core::model::kv::{KvKey, OPERATIONS_LEVEL};
+    use quorate_core::model::kv::KvKey;
     use quorate_core::store::Store;
     use quorate_core::time::Timestamp;
+    use quorate_raft::membership::FLOOR_LEVEL;
     use serde_json::{Value, json};
 
     use super::*;
@@ -116,7 +117,7 @@ mod tests {
     /// Returns a state in which `ada` has one permission.
     fn with_permission(resource: &str, action: &str) -> State {
         let mut state = State::default();
-        apply(&mut state, Command::RaiseLevel { level: OPERATIONS_LEVEL });
+        apply(&mut state, Command::RaiseLevel { level: FLOOR_LEVEL });
         set(&mut state, mode_key(), &json!({"mode": "enforce"}));
         set(&mut state, user_key("ada"), &json!({"roles": ["team"]}));
         let role = json!({"permissions": [{"resource": resource, "action": action}]});

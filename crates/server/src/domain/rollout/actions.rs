@@ -25,8 +25,7 @@ use crate::auth::{Action, Administer, Allowed, Caller, Review, Write};
 use crate::domain::config::atomic_changes::{self, RollbackTarget};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
-    DELIVERY_LEVEL, WriteMode, check_level, compare_and_set, predict_reply, reply_to_result,
-    require_level,
+    WriteMode, compare_and_set, predict_reply, reply_to_result,
 };
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::policy::stored::NamespacePolicy;
@@ -342,12 +341,8 @@ pub(crate) async fn take_action(
     deadline: Instant,
 ) -> Result<Revision, RolloutError> {
     let &ActionRequest { id, action, caller, ref source, skips_steps } = request;
-    check_level(node, &Command::Transaction(Box::default()), deadline).await?;
-    if skips_steps {
-        if action != RolloutAction::Approve {
-            return Err(RolloutError::invalid("skipSteps", "applies only to an approval"));
-        }
-        require_level(node, DELIVERY_LEVEL, deadline).await?;
+    if skips_steps && action != RolloutAction::Approve {
+        return Err(RolloutError::invalid("skipSteps", "applies only to an approval"));
     }
     // Catch up with the leader, so that an outdated record does not reject the action.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;

@@ -93,7 +93,7 @@ async fn observe(
     let sample = driver.runner.sample(&sample_scope(state, rollout, &rule)?).await;
     // A single sample lacks the HTTP clients whose long polls the step has just completed.
     let is_first_sample = watch.monitor.listening.configs.is_empty();
-    let mut report = watch.record(rollout, &rule, sample, driver.node.date().0, driver.can_name());
+    let mut report = watch.record(rollout, &rule, sample, driver.node.date().0);
     driver.runner.measure(&mut watch.monitor, &rule).await;
     watch.monitor.add_external(&mut report);
     let cohort = watch.cohort(&rule).into_iter().take(MAX_REACHED);

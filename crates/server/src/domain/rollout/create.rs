@@ -29,10 +29,7 @@ use crate::domain::integrations::endpoint::find_for_namespace;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
 use crate::domain::operation::policy_violation::PolicyViolation;
-use crate::domain::operation::propose::{
-    DELIVERY_LEVEL, check_level, check_quota, compare_and_set, reply_to_result,
-};
-use crate::domain::policy::enforce::check_policy_level;
+use crate::domain::operation::propose::{check_quota, compare_and_set, reply_to_result};
 use crate::domain::policy::freeze_end;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::policy::strategy::{STANDARD, Strategy};
@@ -107,15 +104,13 @@ pub(crate) async fn create(
     request: NewRollout,
     deadline: Instant,
 ) -> Result<Created, RolloutError> {
-    check_level(node, &Command::Transaction(Box::default()), deadline).await?;
     // The base revisions must include every write that was acknowledged before this request.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     let started = Instant::now();
     let mut items = Vec::clone(&request.items);
     for item in &mut items {
-        if let ChangeItem::Publish(Publish { key, content, content_type, metadata, .. }) = item {
+        if let ChangeItem::Publish(Publish { key, content_type, metadata, .. }) = item {
             resolve_type(node, key, content_type, metadata);
-            check_policy_level(node, key, content)?;
         }
     }
     let contents = storage::encode_contents(&items);
@@ -148,7 +143,6 @@ pub(crate) async fn create(
             result => result.map(|()| None)?,
         };
         apply_policy(state, &mut rollout, &request)?;
-        check_delivery_level(node, &rollout)?;
         check_freeze(state, &rollout)?;
         rollout.ends_freeze = check_policy_change(state, &rollout, &items, request.ends_freeze)?;
         admission::check(node, state, &rollout.namespace, &items, contents.len())?;
@@ -192,11 +186,7 @@ fn draft(
         reason: request.author.note.clone(),
         request_id: request.request_id.clone(),
         digest: digest(items),
-        // Release 0.3 would drop the name, and then require steps.
-        registry_name: request
-            .registry_name
-            .clone()
-            .filter(|_| node.feature_level() >= DELIVERY_LEVEL),
+        registry_name: request.registry_name.clone(),
         created: date,
         updated: date,
         changes: items.iter().map(|item| plan_change(state, item)).collect(),
@@ -377,19 +367,6 @@ fn check_staging(state: &State, rollout: &mut Rollout) -> Result<(), RolloutErro
         find_for_namespace(state, endpoint, &rollout.namespace).map_err(|error| {
             RolloutError::invalid(format!("strategy.gates[{index}].endpoint"), error.to_string())
         })?;
-    }
-    Ok(())
-}
-
-/// Rejects probe gates, and creations and removals in a staged rollout, while an older node could
-/// become the leader.
-fn check_delivery_level(node: &Node, rollout: &Rollout) -> Result<(), OperationError> {
-    let required = DELIVERY_LEVEL;
-    let has = node.feature_level();
-    let is_mixed = rollout.changes.iter().any(|it| it.operation != PlannedOperation::Update);
-    if (is_mixed && rollout.strategy.is_staged() || rollout.strategy.has_probe()) && has < required
-    {
-        return Err(OperationError::FeatureLevel { required, has });
     }
     Ok(())
 }

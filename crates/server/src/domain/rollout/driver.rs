@@ -19,7 +19,7 @@ use super::status::RolloutStatus;
 use super::storage::{self, StoredRollout};
 use super::update::{DecidedTransition, RolloutUpdate};
 use crate::domain::operation::error::{OperationError, Subject};
-use crate::domain::operation::propose::{DELIVERY_LEVEL, is_conflict, propose};
+use crate::domain::operation::propose::{is_conflict, propose};
 use crate::domain::policy::strategy::step::cohort_rule;
 
 /// The released log target, which operators' filters name.
@@ -60,11 +60,6 @@ impl RolloutDriver {
         self.node.is_leader() && self.node.may_serve()
     }
 
-    /// Returns whether a cohort can be selected by address. Release 0.3 would drop the addresses.
-    pub(super) fn can_name(&self) -> bool {
-        self.node.feature_level() >= DELIVERY_LEVEL
-    }
-
     /// Selects the cohort of a step, counted from 1, among the listeners on all nodes. The baseline
     /// is taken before the step begins, so it includes a client that the content kills at once.
     pub(super) async fn select(
@@ -75,11 +70,8 @@ impl RolloutDriver {
     ) -> Result<(StepSelection, ClientSample), RolloutError> {
         let rule = cohort_rule(rollout.id, &rollout.strategy.steps, step, None, &[]);
         let sample = self.runner.sample_for_step(&sample_scope(state, rollout, &rule)?).await;
-        let context = SelectionContext {
-            sample: &sample,
-            earlier: &storage::baseline(state, rollout.id),
-            can_name: self.can_name(),
-        };
+        let context =
+            SelectionContext { sample: &sample, earlier: &storage::baseline(state, rollout.id) };
         let selection = selection::select(rollout, step, context);
         Ok((selection.ok_or(RolloutError::Unreadable(rollout.id))?, sample))
     }

@@ -129,7 +129,7 @@ impl FleetRun {
     fn select(&mut self, step: usize) -> Option<DecidedTransition> {
         let sample = &self.fleet.sample(TIMING.interval);
         let rollout = &self.stored.rollout;
-        let context = SelectionContext { sample, earlier: &self.baseline, can_name: true };
+        let context = SelectionContext { sample, earlier: &self.baseline };
         DecidedTransition::select(rollout, step, select(rollout, step, context).unwrap())
     }
 
@@ -142,13 +142,8 @@ impl FleetRun {
         }
         let watch =
             self.watch.get_or_insert_with(|| StepWatch::new(rollout, self.baseline.clone(), None));
-        let mut report = watch.record(
-            rollout,
-            &rollout.rule(),
-            self.fleet.sample(TIMING.interval),
-            now * 1000,
-            true,
-        );
+        let mut report =
+            watch.record(rollout, &rollout.rule(), self.fleet.sample(TIMING.interval), now * 1000);
         for (spec, gate) in &mut watch.monitor.external {
             if let GateSpec::Probe { port, .. } = spec {
                 if self.samples.is_multiple_of(PROBE_INTERVALS) {

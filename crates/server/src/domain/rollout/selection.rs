@@ -33,8 +33,6 @@ pub(super) struct SelectionContext<'a> {
     pub(super) sample: &'a ClientSample,
     /// The baseline that the selection replaces.
     pub(super) earlier: &'a StepBaseline,
-    /// Whether every node keeps [`Rollout::selected`]. If not, the cohort is a range of buckets.
-    pub(super) can_name: bool,
 }
 
 /// Returns whether a step, counted from 1, must not reach all clients of an application that has
@@ -49,16 +47,16 @@ pub(super) fn select(
     step: usize,
     context: SelectionContext<'_>,
 ) -> Option<StepSelection> {
-    let SelectionContext { sample, earlier, can_name } = context;
+    let SelectionContext { sample, earlier } = context;
     let id = rollout.id;
     let steps = &rollout.strategy.steps;
     let selector = &steps.get(step.checked_sub(1)?)?.selector;
     let mut threshold = rollout.progress.cohort.threshold;
     let with = |threshold| named_shares(rollout, step, selector, threshold, sample);
-    let mut selected = if can_name { with(threshold) } else { rollout.selected.clone() };
-    if !can_name || selector.share_of(0).is_none() || selected.len() > MAX_NAMED {
+    let mut selected = with(threshold);
+    if selector.share_of(0).is_none() || selected.len() > MAX_NAMED {
         threshold = selector.threshold(id, threshold, sample.addresses().into_iter());
-        selected = if can_name { with(threshold) } else { selected };
+        selected = with(threshold);
         selected.truncate(MAX_SELECTED);
     }
     let rule = cohort_rule(id, steps, step, threshold, &selected);

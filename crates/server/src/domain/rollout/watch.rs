@@ -57,15 +57,13 @@ impl StepWatch {
         Self { monitor, samples: SampleHistory::default(), refills: 0, has_seen_listeners: false }
     }
 
-    /// Records a sample that was taken under `rule` at the cluster's `date`. `can_name` says whether
-    /// the cohort can be extended by address.
+    /// Records a sample that was taken under `rule` at the cluster's `date`.
     pub(super) fn record(
         &mut self,
         rollout: &Rollout,
         rule: &RolloutRule,
         sample: ClientSample,
         date: u64,
-        can_name: bool,
     ) -> GateReport {
         let number = rollout.progress.step;
         let current = rollout.strategy.steps.get(number.wrapping_sub(1));
@@ -73,7 +71,7 @@ impl StepWatch {
         let local = |time: u64| time.saturating_add(sample.date).saturating_sub(date);
         let step = WatchedStep {
             rule,
-            share: selector.filter(|selector| can_name && selector.share_of(0).is_some()),
+            share: selector.filter(|selector| selector.share_of(0).is_some()),
             spares_whole_applications: spares_whole_applications(rollout, number),
             created_ms: local(rollout.created),
             baking_ms: rollout

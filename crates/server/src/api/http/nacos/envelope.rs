@@ -224,8 +224,7 @@ fn render_failure(failure: &OperationError) -> Response {
         | OperationError::PolicyChanged
         | OperationError::InRollout { .. } => (ResultCode::CONFLICT, failure.to_string()),
         OperationError::NotFound { .. } => (ResultCode::NOT_FOUND, failure.to_string()),
-        OperationError::FeatureLevel { .. }
-        | OperationError::Superseded { .. }
+        OperationError::Superseded { .. }
         | OperationError::Propose { .. }
         | OperationError::History
         | OperationError::Read(_)

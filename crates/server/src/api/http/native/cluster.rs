@@ -192,11 +192,6 @@ pub(crate) fn describe(node: &Node) -> ClusterStatus {
 /// Compares the state of the replicas.
 pub(crate) async fn check(request: NativeRequest) -> NativeResult<Json<ClusterCheck>> {
     let app = &request.app;
-    if !app.node.can_compare() {
-        let message = "cannot compare state at feature level 1: a member runs release 0.1 or has not \
-             connected yet";
-        return Err(request.error_page(StatusCode::CONFLICT, message));
-    }
     match app.node.compare(app.deadline()).await {
         Ok(comparison) => {
             let checked = summarize_comparison(&comparison, &app.node.status());

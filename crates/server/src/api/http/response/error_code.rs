@@ -112,6 +112,7 @@ impl ApiErrorCode {
             ProposeError::Overloaded { .. } | ProposeError::TooManyOpenFiles => Self::Overloaded,
             ProposeError::TooLarge { .. } => Self::TooLarge,
             ProposeError::DiskFull => Self::DiskFull,
+            ProposeError::FeatureLevel { .. } => Self::FeatureLevel,
             ProposeError::OverQuota { .. } => Self::QuotaExceeded,
             ProposeError::OutcomeUnknown { .. } | ProposeError::Stopped => Self::OutcomeUnknown,
         }
@@ -144,7 +145,6 @@ impl ApiErrorCode {
             OperationError::Invalid { .. } => Self::InvalidContent,
             OperationError::InvalidNote => Self::InvalidRequest,
             OperationError::OverCapacity { .. } => Self::QuotaExceeded,
-            OperationError::FeatureLevel { .. } => Self::FeatureLevel,
             OperationError::FieldTooLong(_) | OperationError::FieldDoesNotFit { .. } => {
                 Self::TooLarge
             }
@@ -234,7 +234,11 @@ pub(crate) trait WithErrorCode: Sized {
             response.with_detail("namespace", key.namespace())
         } else if failure.is_over_quota() {
             response.with_detail("limit", "data")
-        } else if let OperationError::FeatureLevel { required, has } = failure {
+        } else if let OperationError::Propose {
+            cause: ProposeError::FeatureLevel { required, has },
+            ..
+        } = failure
+        {
             let response = response.with_detail("required", &required.to_string());
             response.with_detail("current", &has.to_string())
         } else if let OperationError::Policy { violation, .. } = failure {
@@ -308,9 +312,9 @@ mod tests {
             (proposal(ProposeError::Stopped), "outcome_unknown", None),
             (OperationError::Superseded { subject: Subject::Access }, "outcome_unknown", None),
             (
-                OperationError::FeatureLevel { required: 3, has: 2 },
+                proposal(ProposeError::FeatureLevel { required: 11, has: 7 }),
                 "feature_level",
-                Some("required=3&current=2"),
+                Some("required=11&current=7"),
             ),
             (invalid("x at line 2 column 10"), "invalid_content", Some("line=2&column=10")),
             (invalid("x at line 2, column 1: y"), "invalid_content", Some("line=2&column=1")),

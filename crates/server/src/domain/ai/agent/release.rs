@@ -11,7 +11,6 @@ use crate::domain::ai::changes::{AiWrite, AiWritten, DocumentChanges};
 use crate::domain::ai::documents::{self, MAX_VERSIONS};
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
-use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
 
 /// The behavior of a release if the agent or version already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,10 +52,6 @@ pub(crate) async fn release(
         return Err(AiError::Invalid("agentCard.name differs from the agent name".to_owned()));
     }
     layout::check_new_version(name, release.card.version())?;
-    if release.card.version().contains('+') || !name.name().is_ascii() {
-        // Release 0.3 could not find the documents.
-        require_level(&ai.node, DELIVERY_LEVEL, write.deadline).await?;
-    }
     let now = documents::timestamp(&ai.node);
     let _permit = ai.reserve(release.card.fields())?;
     ai.write(write, |state| Ok((plan(state, name, release, &now)?, ()))).await

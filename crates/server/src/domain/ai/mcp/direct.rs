@@ -3,7 +3,7 @@
 //!
 //! The service records the list from which it was derived. While that is the document's list, the
 //! instances count, so operators can manage them like any others. Otherwise the document counts.
-//! The documents of Nacos and of release 0.3 have no list.
+//! The documents that Nacos or release 0.3 stored have no list.
 
 use quorate_core::content::Md5;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
@@ -17,7 +17,6 @@ use crate::domain::ai::documents::encode;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::instances;
 use crate::domain::operation::kv;
-use crate::domain::operation::propose::DELIVERY_LEVEL;
 pub(super) use crate::domain::operation::registry_document::MAX_ADDRESSES;
 use crate::domain::service_records::{self, Checker, Cluster};
 
@@ -91,17 +90,8 @@ pub(super) fn unapplied(
         let unlisted = metadata.get(UNLISTED).and_then(|json| serde_json::from_str(json).ok());
         return Some(unlisted.unwrap_or_default());
     }
-    let is_applied = match metadata.get(SOURCE) {
-        Some(source) => source == digest(listed),
-        None => !records_source(state) && registered(state, service) == listed,
-    };
+    let is_applied = metadata.get(SOURCE).is_some_and(|source| source == digest(listed));
     (!is_applied).then(|| listed.to_vec())
-}
-
-/// Returns whether a service records its source. A node of release 0.3 drops the list when it
-/// overwrites a version, and that must not look like a restore.
-fn records_source(state: &State) -> bool {
-    state.header().cluster.feature_level >= DELIVERY_LEVEL
 }
 
 /// Returns whether the registry created a service for `DIRECT` endpoints.
@@ -175,7 +165,7 @@ pub(super) fn set(
         let before = if is_kept { registered(state, service) } else { Vec::new() };
         marks.push((UNLISTED, serde_json::to_string(&before).unwrap_or_default()));
     }
-    marks.extend(records_source(state).then(|| (SOURCE, digest(listed))));
+    marks.push((SOURCE, digest(listed)));
     let marks: Metadata = marks.iter().map(|(name, value)| (*name, value.as_str())).collect();
     settings.metadata = settings.metadata.with(&marks);
     let mut writes = replace_instances(state, service, listed, existing);

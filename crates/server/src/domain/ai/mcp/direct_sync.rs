@@ -51,7 +51,6 @@ impl UsedServices {
 struct DirectSync {
     documents: BTreeMap<GroupKey, UsedServices>,
     history_id: Option<u64>,
-    feature_level: u32,
     /// The services that may differ from their documents.
     unchecked: BTreeSet<ServiceKey>,
 }
@@ -63,20 +62,16 @@ fn newest_history_id(state: &State) -> u64 {
 
 impl DirectSync {
     fn is_idle(&self, state: &State) -> bool {
-        self.unchecked.is_empty()
-            && self.history_id == Some(newest_history_id(state))
-            && self.feature_level == state.header().cluster.feature_level
+        self.unchecked.is_empty() && self.history_id == Some(newest_history_id(state))
     }
 
     /// Reads the documents that have changed, or all of them after a gap in the history.
     fn catch_up(&mut self, state: &State) {
         let newest = newest_history_id(state);
-        let level = state.header().cluster.feature_level;
         let floor = state.history_loss(|_| true).floor.id;
         let is_complete = |seen: &u64| (floor..=newest).contains(seen);
-        let seen = self.history_id.filter(is_complete).filter(|_| self.feature_level == level);
+        let seen = self.history_id.filter(is_complete);
         self.history_id = Some(newest);
-        self.feature_level = level;
         let is_server = |key: &&GroupKey| key.group() == SERVER_GROUP;
         let changed: BTreeSet<&GroupKey> = if let Some(seen) = seen {
             let entries = state.all_history().rev().take_while(|entry| entry.id > seen);

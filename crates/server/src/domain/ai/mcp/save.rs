@@ -21,7 +21,6 @@ use crate::domain::ai::documents::{
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::registry::AiRegistry;
 use crate::domain::ai::tool_diff::summarize_changes;
-use crate::domain::operation::propose::{DELIVERY_LEVEL, require_level};
 use crate::platform::blocking::LARGE_BYTES;
 
 /// The options of an update.
@@ -62,10 +61,6 @@ pub(crate) async fn save(
     mode: SaveMode,
 ) -> Result<AiWritten<String>, AiError> {
     debug_assert!(**write.name == specification.name, "the written name is the authorized one");
-    if specification.version.contains('+') {
-        // Release 0.3 could not find the documents.
-        require_level(&ai.node, DELIVERY_LEVEL, write.deadline).await?;
-    }
     let _permit = ai.reserve(&specification.server)?;
     let attempt = || async {
         let lookup = NameLookup::new(ai, write.name);

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::model::kv::OPERATIONS_LEVEL;
 use quorate_core::store::State;
 use quorate_core::time::{Revision, to_millis};
 use quorate_raft::admin::backup::{BackupError, OpenBackup};
@@ -91,7 +90,6 @@ async fn take_backups(node: &Node, settings: &BackupSettings) {
         let now = clock::unix_ms();
         node.is_leader()
             && node.may_serve()
-            && node.feature_level() >= OPERATIONS_LEVEL
             && schedule::next_run(&BackupStatus::read(node), settings, now) <= now
     };
     loop {
@@ -247,13 +245,14 @@ mod tests {
     use quorate_core::content::{ContentType, Md5};
     use quorate_core::key::GroupKey;
     use quorate_core::time::Timestamp;
+    use quorate_raft::membership::FLOOR_LEVEL;
 
     use super::*;
 
     #[test]
     fn backup_time_ends_at_first_change_that_it_lacks() {
         let mut state = State::default();
-        let raise = Command::RaiseLevel { level: OPERATIONS_LEVEL };
+        let raise = Command::RaiseLevel { level: FLOOR_LEVEL };
         let publish = Command::Publish(Publish {
             key: GroupKey::parse("public", "G", "a").unwrap(),
             content: "x".into(),

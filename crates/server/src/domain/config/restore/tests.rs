@@ -97,9 +97,8 @@ impl RecordedStore {
     }
 
     fn evict(&mut self, ids: Vec<u64>) {
-        let command = Command::EvictHistory(ids);
-        if self.store.feature_level() >= command.level() {
-            self.apply(command);
+        if self.store.feature_level() >= quorate_core::model::history::NAMESPACE_FLOOR_LEVEL {
+            self.apply(Command::EvictHistory(ids));
         }
     }
 

@@ -5,6 +5,7 @@ use quorate_core::command::{
     WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
+use quorate_core::model::history;
 use quorate_core::store::Store;
 use quorate_core::time::{LogTime, Timestamp};
 

@@ -80,7 +80,6 @@ impl WatchRequest {
 pub(crate) async fn open(request: NativeRequest) -> NativeResult<Response> {
     let app = &request.app;
     let WatchRequest { filter, after } = WatchRequest::parse(&request.parts)?;
-    app.integrations.require_level(app.deadline()).await.map_err(|failure| failed(&failure))?;
     let poll = long_poll::hold(&app.node, &app.limits.listeners).map_err(|reason| {
         coded_error(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable, &reason.to_string())
     })?;

@@ -18,6 +18,7 @@ mod locks;
 mod membership;
 mod network_latency;
 mod node_identity;
+mod old_peers;
 mod outages;
 mod outdated_copy;
 mod peer_certificates;

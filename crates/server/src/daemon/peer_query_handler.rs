@@ -44,7 +44,6 @@ use crate::domain::operation::peer_query::{
     UnhealthyCausesParams, UsageQuery,
 };
 use crate::domain::reports::callers::{CALLERS, local_callers};
-use crate::domain::rollout::gates::instances::count_by_connection;
 use crate::domain::rollout::gates::listeners::local_listeners;
 use crate::domain::rollout::gates::runner::ROLLOUT_LISTENERS;
 use crate::domain::rollout::gates::sample::SampleScope;
@@ -104,7 +103,7 @@ async fn report_clients(
         params;
     let app = server.app();
     let server = server.clone();
-    let is_list = matches!(scope, None | Some(ClientScope::All));
+    let is_list = scope == ClientScope::All;
     let report = move || {
         let app = server.app();
         let sources = ClientSources {
@@ -119,14 +118,18 @@ async fn report_clients(
                 app.timeline.last_change(key).is_some_and(|it| it.kind == ServiceEventKind::Deleted)
             },
         };
-        CLIENTS.encode(&match &scope {
-            Some(ClientScope::At(addresses)) if is_indexed => {
-                local::indexed_report(sources, addresses)
-            }
-            Some(ClientScope::ClosedReaders) => local::closed_readers(sources, closed_within_ms),
-            Some(scope) if has_past_reads => local::report_with_past_reads(sources, scope),
-            scope => local::report(sources, scope.as_ref(), address_hash.as_deref()),
-        })
+        let report = if let ClientScope::At(addresses) = &scope
+            && is_indexed
+        {
+            local::indexed_report(sources, addresses)
+        } else if scope == ClientScope::ClosedReaders {
+            local::closed_readers(sources, closed_within_ms)
+        } else if has_past_reads {
+            local::report_with_past_reads(sources, &scope)
+        } else {
+            local::report(sources, &scope, address_hash.as_deref())
+        };
+        CLIENTS.encode(&report)
     };
     if is_list {
         return Ok(app.scan_blocking(&app.searches, move |_, _| report()).await?);
@@ -176,13 +179,6 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
         PeerQuery::RolloutListeners(RolloutListenersParams { keys, labels }) => {
             let scope = SampleScope { keys: parse_versions(keys)?, labels, updates: 0 };
             sample_listeners(node.clone(), scope).await?
-        }
-        PeerQuery::InstancesByConnection => {
-            let node = node.clone();
-            let server = server.clone();
-            let count = move || count_by_connection(&node, &server.client_addresses());
-            // This release never sends the query, so it has no `PeerMethod`.
-            serde_json::to_vec(&tokio::task::spawn_blocking(count).await?)
         }
         PeerQuery::UnhealthyCauses(UnhealthyCausesParams { service, instances }) => {
             let causes = unhealthy_cause::local_causes(&server.app().naming, &service, &instances);
@@ -278,8 +274,6 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
         }
         TimelineQuery::ServiceActivity(services) => app.timeline.flush(services).await,
         TimelineQuery::Turnover => app.timeline.flush(&[]).await,
-        // A flush itself queries the receipts, so that query cannot wait for one.
-        TimelineQuery::ConfigReceipts(_) => {}
     }
     let report = move || match query {
         TimelineQuery::ServiceEvents(service) => {
@@ -290,7 +284,6 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
             let found = activity::local_activity(&app.naming, &app.timeline, &app.usage, services);
             SERVICE_ACTIVITY.encode(&found)
         }
-        TimelineQuery::ConfigReceipts(_) => Ok(b"{}".to_vec()),
     };
     Ok(tokio::task::spawn_blocking(report).await??)
 }

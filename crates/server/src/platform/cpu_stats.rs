@@ -6,11 +6,6 @@ use super::os::read_proc;
 
 const UNKNOWN: f64 = -1.0;
 
-/// Returns -1, the default for a metric that a node of an older release does not report.
-pub(crate) const fn unknown() -> f64 {
-    UNKNOWN
-}
-
 /// Returns the one-minute load average.
 pub(crate) fn load() -> f64 {
     let text = read_proc("loadavg");

@@ -1,5 +1,5 @@
-//! Tests that queries between nodes and their responses keep the JSON format of the released
-//! version, because old and new nodes exchange them during a rolling upgrade.
+//! Tests that queries between nodes and their responses keep the JSON format of the oldest
+//! supported release, whose nodes exchange them with this one during a rolling upgrade.
 //!
 //! A new query needs an arm in [`assert_response`], and lines in
 //! `tests/fixtures/records/peer_queries.txt`.
@@ -29,7 +29,6 @@ use crate::domain::operation::peer_query::{
     ConnectionShare, Load, PeerQuery, TimelineQuery, UsageQuery,
 };
 use crate::domain::reports::callers::NodeCallers;
-use crate::domain::rollout::gates::instances::InstanceCounts;
 use crate::domain::rollout::gates::sample::NodeSample;
 use crate::domain::rollout::status::LiveGates;
 
@@ -74,7 +73,6 @@ fn assert_response(query: &PeerQuery, json: &Value) {
             assert_round_trip::<Map<String, Value>>
         }
         PeerQuery::RolloutListeners { .. } => assert_round_trip::<NodeSample>,
-        PeerQuery::InstancesByConnection => assert_round_trip::<InstanceCounts>,
         PeerQuery::Subscribers(_) => assert_round_trip::<Vec<Subscriber>>,
         PeerQuery::Usage(UsageQuery::Callers(_)) => assert_round_trip::<NodeCallers>,
         PeerQuery::Usage(UsageQuery::Readers { .. }) => assert_round_trip::<NodeReaders>,
@@ -92,9 +90,6 @@ fn assert_response(query: &PeerQuery, json: &Value) {
         }
         PeerQuery::Timeline(TimelineQuery::ServiceActivity(_)) => {
             assert_round_trip::<BTreeMap<ServiceKey, ServiceActivity>>
-        }
-        PeerQuery::Timeline(TimelineQuery::ConfigReceipts(_)) => {
-            assert_round_trip::<Map<String, Value>>
         }
         PeerQuery::RemoveService(_) | PeerQuery::ReloadTo { .. } => assert_round_trip::<()>,
         PeerQuery::Refusals => assert_round_trip::<Vec<DenialSummary>>,

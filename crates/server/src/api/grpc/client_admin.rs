@@ -1,13 +1,12 @@
 //! Administration of gRPC clients: listing connections, querying client metrics, and redirecting
 //! clients to other nodes.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::key::GroupKey;
-use quorate_core::naming::ClientId;
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -41,14 +40,6 @@ impl Server {
     /// Returns the number of open connections.
     pub(crate) fn count(&self) -> usize {
         self.connections.lock().len()
-    }
-
-    /// Returns the address that gray rules match for each connection, by its ID in the registry.
-    pub(crate) fn client_addresses(&self) -> HashMap<ClientId, String> {
-        let address = |connection: &Arc<Connection>| {
-            Some((connection.client.clone(), connection.setup()?.gray.ip().to_owned()))
-        };
-        self.registered_connections().iter().filter_map(address).collect()
     }
 
     /// Queries the metrics of the clients at an address, optionally for one key. Clients that do

@@ -22,14 +22,13 @@ pub(crate) mod sources;
 pub(crate) mod survey;
 pub(crate) mod unregistered_ends;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{KvKey, Table};
-use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -37,7 +36,6 @@ use tokio::time::Instant;
 use self::process::{ClientProcess, ReportedChannel};
 use self::report::{ChannelKind, ClientChannel, ItemUse, NodeClients, ReportedItem};
 use self::report_builder::healthy_instances;
-use super::application::RegisteredInstance;
 use super::client_identity::ClientIdentity;
 use super::config_client::ConfigClients;
 use super::item::{ItemName, ItemRelation, ItemStatus};
@@ -127,15 +125,9 @@ impl ProcessSurvey {
 /// Finds the addresses in a scope, and then their processes, which can span several nodes.
 async fn find(node: &Node, scope: ClientScope, closed_within_ms: Option<u64>) -> ProcessSurvey {
     let start = Instant::now();
-    let params = ClientsParams { scope: Some(scope), closed_within_ms, ..ClientsParams::default() };
+    let params = ClientsParams { scope, closed_within_ms, ..ClientsParams::default() };
     let (reports, silent_nodes) = query_reports(node, params, Some(start + TIMEOUT / 2)).await;
-    let mut addresses = BTreeSet::new();
-    for report in reports {
-        // Release 0.4 ignores the scope, and reports all of its channels.
-        addresses.extend(
-            report.channels.into_iter().map(|it| it.identity.address).chain(report.addresses),
-        );
-    }
+    let addresses = reports.into_iter().flat_map(|it| it.addresses).collect();
     let survey = processes_at(node, addresses, start + TIMEOUT).await;
     ProcessSurvey { silent_nodes: survey.silent_nodes.max(silent_nodes), ..survey }
 }
@@ -171,7 +163,7 @@ pub(crate) async fn search(
     }
     let addresses: BTreeSet<_> =
         addresses.iter().map(|it| ip::canonical(it).into_owned()).collect();
-    let scope = Some(ClientScope::At(addresses.clone()));
+    let scope = ClientScope::At(addresses.clone());
     let is_indexed = method != ProcessSearch::Complete;
     let params = ClientsParams { scope, is_indexed, ..ClientsParams::default() };
     let (reports, silent_nodes) = query_reports(node, params, Some(deadline)).await;
@@ -184,7 +176,7 @@ pub(crate) async fn search(
             service_records::instance_ip(key)
                 .is_some_and(|it| addresses.contains(&*ip::canonical(it)))
         };
-        let mut channels = reported_channels(&node, reports);
+        let mut channels = reported_channels(reports);
         channels.extend(match method {
             ProcessSearch::Complete => persistent_channels(&node, |_| true),
             ProcessSearch::Indexed { with_persistent: true } => {
@@ -213,7 +205,7 @@ pub(crate) async fn reports(
     address_hash: Option<String>,
     deadline: Option<Instant>,
 ) -> (Vec<NodeClients>, usize) {
-    let params = ClientsParams { address_hash, scope: Some(scope), ..ClientsParams::default() };
+    let params = ClientsParams { address_hash, scope, ..ClientsParams::default() };
     query_reports(node, params, deadline).await
 }
 
@@ -235,18 +227,13 @@ async fn query_reports(
 
 /// Joins the reported channels and the persistent instances. Blocking.
 pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientProcess> {
-    let mut channels = reported_channels(node, reports);
+    let mut channels = reported_channels(reports);
     channels.extend(persistent_channels(node, |_| true));
     join::join(channels)
 }
 
-fn reported_channels(node: &Node, reports: Vec<NodeClients>) -> Vec<ReportedChannel> {
+fn reported_channels(reports: Vec<NodeClients>) -> Vec<ReportedChannel> {
     let mut channels = Vec::new();
-    let mut healthy = HashMap::new();
-    let mut instances_at = |service: ServiceKey, address: &str| -> Vec<RegisteredInstance> {
-        let all = healthy.entry(service).or_insert_with_key(|it| healthy_instances(node, it));
-        all.get(address).cloned().unwrap_or_default()
-    };
     for report in reports {
         let items: Vec<_> = report.items.into_iter().map(Arc::new).collect();
         let resolve = |used: ItemUse| Some((Arc::clone(items.get(used.item)?), used));
@@ -254,25 +241,10 @@ fn reported_channels(node: &Node, reports: Vec<NodeClients>) -> Vec<ReportedChan
             report.item_lists.into_iter().map(|it| it.into_iter().filter_map(resolve).collect());
         let lists: Vec<Arc<[_]>> = lists.collect();
         let name: Arc<str> = report.node.into();
-        let mut numbers = HashMap::<String, u64>::new();
         for channel in report.channels {
             let uses = lists.get(channel.item_list).cloned().unwrap_or_default();
-            let mut it =
-                ReportedChannel { channel, node: Arc::clone(&name), uses, is_replaced: false };
-            // Release 0.4 reports neither instances nor IDs.
-            if report.now_ms.is_none() {
-                let services = it.services().filter_map(ItemName::service_key);
-                it.channel.instances =
-                    services.flat_map(|key| instances_at(key, &it.identity.address)).collect();
-                it.channel.omits_name |= it.kind == ChannelKind::Heartbeats;
-                if it.kind == ChannelKind::Connection {
-                    let text = format!("{name} {} {}", it.identity.address, it.opened_ms);
-                    let id = facts::connection_id(&text);
-                    it.channel.id =
-                        id ^ *numbers.entry(text).and_modify(|it| *it += 1).or_default();
-                }
-            }
-            channels.push(it);
+            let node = Arc::clone(&name);
+            channels.push(ReportedChannel { channel, node, uses, is_replaced: false });
         }
     }
     channels

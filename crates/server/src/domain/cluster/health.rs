@@ -211,8 +211,7 @@ pub(crate) struct NodeAlarms {
     /// The node's HTTP address.
     pub(crate) address: String,
     alarms: Vec<RaisedAlarm>,
-    /// The alarms with a code that release 0.7.0 does not know. One of them in `alarms` would make
-    /// it reject the whole response.
+    /// Release 0.8.0 sends [`AlarmCode::StoreKept`] here, and reads it from either list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     newer: Vec<RaisedAlarm>,
 }
@@ -231,8 +230,8 @@ pub(crate) fn local_alarms(node: &Node) -> NodeAlarms {
         let code = AlarmCode::new(&kind, quorum)?;
         Some(RaisedAlarm { code, condition: alarm.condition, remedy: alarm.remedy })
     });
-    let (newer, alarms) = alarms.partition(|it| it.code == AlarmCode::StoreKept);
-    NodeAlarms { node: status.id, address: status.local_member.http, alarms, newer }
+    let alarms = alarms.collect();
+    NodeAlarms { node: status.id, address: status.local_member.http, alarms, newer: Vec::new() }
 }
 
 /// Returns the alarms of every node that responds.

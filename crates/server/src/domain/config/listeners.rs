@@ -461,7 +461,11 @@ mod tests {
     fn new_listeners_do_not_count_toward_delivery() {
         let counts = |rows: &[(&str, usize, usize)]| -> ListenerCounts {
             let row = |&(ip, current, all): &(&str, usize, usize)| {
-                (ip.to_owned(), ListenerCount { current, all, has_read: current == 1, gray: None })
+                let has_read = current == 1;
+                (
+                    ip.to_owned(),
+                    ListenerCount { current, all, has_read, ..ListenerCount::default() },
+                )
             };
             rows.iter().map(row).collect()
         };

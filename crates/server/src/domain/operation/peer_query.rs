@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use crate::audit::AuditFilter;
-use crate::platform::cpu_stats;
 
 /// The released log target, which operators' filters name.
 const LOG_TARGET: &str = "quorate::domain::peer_query";
@@ -49,9 +48,6 @@ pub(crate) enum PeerQuery {
     ClientMetrics(ClientMetricsParams),
     /// Returns the node's listeners by address.
     RolloutListeners(RolloutListenersParams),
-    /// Returns the instance counts of the node's gRPC connections. Only release 0.4 and earlier
-    /// send it.
-    InstancesByConnection,
     /// Returns the node's subscribers of a service.
     Subscribers(ServiceKey),
     /// Returns a part of the node's usage records.
@@ -129,15 +125,14 @@ pub(crate) struct ClientsAtAddressParams {
 pub(crate) struct ClientsParams {
     /// Limits the report to the clients whose address has this hash.
     pub(crate) address_hash: Option<String>,
-    pub(crate) scope: Option<ClientScope>,
-    /// Whether a report of [`ClientScope::At`] may omit what no index finds. Release 0.5 ignores it.
+    pub(crate) scope: ClientScope,
+    /// Whether a report of [`ClientScope::At`] may omit what no index finds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_indexed: bool,
-    /// Whether to add the config reads of the usage records. Release 0.6 ignores it.
+    /// Whether to add the config reads of the usage records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_past_reads: bool,
     /// Limits [`ClientScope::ClosedReaders`] to the connections that closed within this time.
-    /// Release 0.7 ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) closed_within_ms: Option<u64>,
 }
@@ -185,10 +180,11 @@ pub(crate) struct ReloadToParams {
     pub(crate) redirect: Option<String>,
 }
 
-/// The part of its clients that a node reports. Release 0.4 ignores it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The part of its clients that a node reports.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ClientScope {
     /// The channels, denials and logins.
+    #[default]
     All,
     /// The channels at these addresses.
     At(BTreeSet<String>),
@@ -234,8 +230,6 @@ pub(crate) enum TimelineQuery {
     ServiceActivity(Vec<ServiceKey>),
     /// Returns the recent turnover of all services.
     Turnover,
-    /// Returns an empty map. Only release 0.4 sends it.
-    ConfigReceipts(BTreeSet<String>),
 }
 
 /// The inputs for rebalancing that one node reports.
@@ -263,7 +257,6 @@ pub(crate) struct Load {
     /// The host's one-minute load average.
     pub(crate) load: String,
     /// The host's CPU utilization, from 0 to 1.
-    #[serde(default = "cpu_stats::unknown")]
     pub(crate) cpu: f64,
 }
 

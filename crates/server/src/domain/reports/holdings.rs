@@ -12,7 +12,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::Caller;
-use crate::domain::clients::item::{ClientItemKind, ItemName, ItemRelation, ItemStatus};
+use crate::domain::clients::item::{ClientItemKind, ItemName, ItemRelation};
 use crate::domain::clients::model::activity::POLL_GAP_MS;
 use crate::domain::clients::model::past_reads::{self, AssignedRead};
 use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
@@ -57,9 +57,7 @@ impl HoldingState {
             Some(current) => current == used.held.revision,
             None => used.held.md5.is_none(),
         };
-        // Release 0.4 reports only the status.
-        let is_behind = matches!(used.status, ItemStatus::Outdated | ItemStatus::Updating);
-        Self::new(has_version && !is_behind, used.gray_release.as_deref())
+        Self::new(has_version, used.gray_release.as_deref())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The gates of a staged rollout: checks that decide whether it advances, waits or rolls back.
 //!
 //! - [`report`]: the results of the gates, which [`crate::domain::policy::strategy::gate_spec`] defines.
-//! - [`listeners`], [`instances`]: the clients that one node reports.
+//! - [`listeners`]: the clients that one node reports.
 //! - [`sample`], [`baseline`]: the clients on all nodes, now and at the start of a step.
 //! - [`roster`], [`stops`]: a config's clients over the whole rollout, and one application's losses.
 //! - [`roles`]: the clients that count, as opposed to jobs and starting pods.
@@ -14,7 +14,6 @@ pub(super) mod canary;
 mod clients;
 mod delivery;
 pub(super) mod external;
-pub(crate) mod instances;
 pub(crate) mod listeners;
 pub(crate) mod monitor;
 pub(super) mod probe;

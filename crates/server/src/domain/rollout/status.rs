@@ -48,7 +48,6 @@ pub(crate) struct LiveGates {
     /// `None` before the start.
     pub(crate) clients: Option<ClientsByVersion>,
     /// The first addresses in the cohort, from the second sample of a step on.
-    #[serde(default)]
     pub(crate) cohort: Vec<String>,
 }
 

@@ -17,32 +17,40 @@ use crate::domain::clients::item::ItemName;
 use crate::domain::operation::peer_query::ClientScope;
 use crate::platform::clock;
 
-/// Returns the channels in a scope, or only their addresses. Release 0.4 sends no scope.
+/// Returns the channels in a scope, or only their addresses.
 pub(crate) fn report(
     sources: ClientSources<'_>,
-    scope: Option<&ClientScope>,
+    scope: &ClientScope,
     address_hash: Option<&str>,
 ) -> NodeClients {
     let ClientSources { node, activity, .. } = sources;
     let now_ms = clock::unix_ms();
     let mut builder = ReportBuilder::new(sources);
     let has_address = |address: &str| match scope {
-        Some(ClientScope::At(addresses)) => addresses.contains(&*ip::canonical(address)),
-        _ => address_hash.is_none_or(|hash| short_hash(&ip::canonical(address)) == hash),
+        ClientScope::At(addresses) => addresses.contains(&*ip::canonical(address)),
+        ClientScope::All
+        | ClientScope::UsersOf(_)
+        | ClientScope::ClosedReaders
+        | ClientScope::Channels(_) => {
+            address_hash.is_none_or(|hash| short_hash(&ip::canonical(address)) == hash)
+        }
     };
-    let is_list = matches!(scope, None | Some(ClientScope::All));
+    let is_list = *scope == ClientScope::All;
     let keys: Vec<_> = match scope {
-        Some(ClientScope::UsersOf(keys)) => {
+        ClientScope::UsersOf(keys) => {
             keys.iter().filter_map(|it| GroupKey::from_record(it).ok()).collect()
         }
-        Some(ClientScope::Channels(ids)) => {
+        ClientScope::Channels(ids) => {
             return builder.only_addresses(ids.iter().flat_map(|id| addresses_of(sources, *id)));
         }
-        _ => Vec::new(),
+        ClientScope::All | ClientScope::At(_) | ClientScope::ClosedReaders => Vec::new(),
     };
     let select = |addresses: [&str; 2], history: &ChannelHistory| match scope {
-        Some(ClientScope::UsersOf(_)) => keys.iter().any(|key| history.configs.contains_key(key)),
-        _ => addresses.into_iter().any(has_address),
+        ClientScope::UsersOf(_) => keys.iter().any(|key| history.configs.contains_key(key)),
+        ClientScope::All
+        | ClientScope::At(_)
+        | ClientScope::ClosedReaders
+        | ClientScope::Channels(_) => addresses.into_iter().any(has_address),
     };
     let is_selected = |ChannelFacts { channel, history, .. }: &ChannelFacts| {
         let address = &channel.identity.address;
@@ -58,13 +66,11 @@ pub(crate) fn report(
         selected.map(Arc::unwrap_or_clone)
     });
     let all = sources.connections.select(&select).chain(others).chain(closed);
-    if matches!(scope, Some(ClientScope::UsersOf(_))) {
+    if matches!(scope, ClientScope::UsersOf(_)) {
         let addresses =
             |it: ChannelFacts| Vec::from_iter(it.channel.host_addresses().map(str::to_owned));
         return builder.only_addresses(all.flat_map(addresses));
     }
-    // Release 0.4 would take an ended channel's items for current ones.
-    let all = all.filter(|it| scope.is_some() || it.channel.is_open());
     builder.add_reads(&has_address, None);
     if !is_list {
         return builder.finish(all);
@@ -101,7 +107,7 @@ pub(crate) fn report_with_past_reads(
     sources: ClientSources<'_>,
     scope: &ClientScope,
 ) -> NodeClients {
-    let mut report = report(sources, Some(scope), None);
+    let mut report = report(sources, scope, None);
     let past_reads = report.past_reads.insert(Vec::new());
     match scope {
         ClientScope::At(addresses) => *past_reads = past_reads::select(sources.usage, addresses),

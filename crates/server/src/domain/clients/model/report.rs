@@ -29,13 +29,11 @@ pub(crate) struct NodeClients {
     pub(crate) contacts: Vec<(Contact, ContactTimes)>,
     pub(crate) is_cut: bool,
     /// The result for a scope that only finds addresses.
-    #[serde(default)]
     pub(crate) addresses: BTreeSet<String>,
-    /// The node's clock. Release 0.4 sends none of the optional fields, and ignores them.
-    pub(crate) now_ms: Option<u64>,
-    #[serde(default)]
+    /// The node's clock.
+    pub(crate) now_ms: u64,
     pub(crate) started_ms: u64,
-    /// `None` unless the query asks for them, and from release 0.6.
+    /// `None` unless the query asks for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) past_reads: Option<Vec<PastReads>>,
 }
@@ -69,7 +67,7 @@ impl NodeClients {
     /// Shifts the channels' times by the least offset that puts the report between the query and
     /// its response, so that they stay the same while the clocks agree.
     pub(super) fn correct_clock(&mut self, sent_ms: u64, received_ms: u64) {
-        let Some(theirs) = self.now_ms else { return };
+        let theirs = self.now_ms;
         let ours = theirs.max(sent_ms).min(received_ms);
         for read in self.past_reads.iter_mut().flatten().flat_map(|it| &mut it.reads) {
             read.last_ms = read.last_ms.saturating_add(ours).saturating_sub(theirs);
@@ -193,13 +191,13 @@ pub(crate) struct ClientChannel {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) active_ms: Option<u64>,
     /// Whether Quorate closed it for any reason, or told the client to leave. Rollout gates do not
-    /// take such an end for a crash. Release 0.5 reads only this field.
+    /// take such an end for a crash.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_moved: bool,
     /// Whether that reason was a revoked or expired credential.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_revoked: bool,
-    /// Identifies its password or API token. Release 0.5 does not report it.
+    /// Identifies its password or API token.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) credential: Option<u64>,
     /// Whether it listened with an MD5 before it read any config.

@@ -113,7 +113,7 @@ impl<'a> ReportBuilder<'a> {
         let report = NodeClients {
             node: member.http,
             grpc_port,
-            now_ms: Some(now_ms),
+            now_ms,
             started_ms: sources.activity.started_ms,
             ..NodeClients::default()
         };

@@ -33,7 +33,8 @@ pub(crate) const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum HoldingGap {
     /// A node did not respond in time.
     NoResponse,
-    /// A node runs a release that does not report earlier reads.
+    /// A node runs an older release, which does not report all that the query needs.
+    // Every supported release reports everything. Generated clients have a constant for this value.
     OlderNode,
     /// Several clients at one address cannot be told apart.
     SharedAddress,
@@ -102,14 +103,10 @@ impl ClientSurvey {
         deadline: Instant,
     ) -> Vec<NodeClients> {
         let has_past_reads = history == ReadHistory::Recorded;
-        let params = ClientsParams { scope: Some(scope), has_past_reads, ..Default::default() };
+        let params = ClientsParams { scope, has_past_reads, ..Default::default() };
         let (reports, silent_nodes) = query_reports(node, params, Some(deadline)).await;
         self.gaps.extend((silent_nodes > 0).then_some(HoldingGap::NoResponse));
-        for report in &reports {
-            let is_older = has_past_reads && report.past_reads.is_none();
-            self.gaps.extend(report.is_cut.then_some(HoldingGap::Limit));
-            self.gaps.extend(is_older.then_some(HoldingGap::OlderNode));
-        }
+        self.gaps.extend(reports.iter().any(|it| it.is_cut).then_some(HoldingGap::Limit));
         reports
     }
 

@@ -12,12 +12,13 @@ pub(crate) struct ListenerCount {
     pub(crate) all: usize,
     /// Whether a client at this address has read the new content. An HTTP client reads it between
     /// two long polls, when it is not counted as a listener.
-    #[serde(default)]
     pub(crate) has_read: bool,
-    /// The part of these listeners that each gray release selects, by its name. Nodes up to 0.5.0
-    /// omit it. In a sum, it has the listeners that were left out because of a gray release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) gray: Option<BTreeMap<String, ReleaseCount>>,
+    /// The part of these listeners that each gray release selects, by its name. In a sum, it has the
+    /// listeners that were left out because of a gray release.
+    // Release 0.8.0 omits it for an address without listeners. It must be sent even if it is empty,
+    // or that release counts all listeners for every gray release.
+    #[serde(default)]
+    pub(super) gray: BTreeMap<String, ReleaseCount>,
 }
 
 /// The number of listeners that receive one version of a config.
@@ -35,9 +36,8 @@ impl ListenerCount {
     pub(super) fn add(&mut self, release: Option<&str>, is_current: bool) {
         self.all += 1;
         self.current += usize::from(is_current);
-        let gray = self.gray.get_or_insert_default();
         if let Some(release) = release {
-            let count = gray.entry(release.to_owned()).or_default();
+            let count = self.gray.entry(release.to_owned()).or_default();
             count.all += 1;
             count.current += usize::from(is_current);
         }
@@ -45,7 +45,7 @@ impl ListenerCount {
 
     /// Iterates over the gray releases and their numbers of listeners.
     pub(super) fn releases(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.gray.iter().flatten().map(|(name, count)| (name.as_str(), count.all))
+        self.gray.iter().map(|(name, count)| (name.as_str(), count.all))
     }
 }
 
@@ -60,24 +60,20 @@ pub(crate) enum Audience {
 }
 
 impl Audience {
-    /// Sums the responses of several nodes. All listeners of a node that does not report gray
-    /// releases are counted, so that a wait does not end before they have the change.
+    /// Sums the responses of several nodes.
     pub(super) fn sum(&self, responses: Vec<ListenerCounts>) -> ListenerCounts {
         let mut sums = ListenerCounts::new();
         for (ip, count) in responses.into_iter().flatten() {
             let sum = sums.entry(ip).or_default();
             let mut counted = ReleaseCount { current: count.current, all: count.all };
-            match (self, count.gray) {
-                (Self::All, _) | (_, None) => {}
-                (Self::Release(name), Some(gray)) => {
-                    counted = gray.get(name).copied().unwrap_or_default();
-                }
-                (Self::Formal, Some(gray)) => {
-                    for (name, held_back) in gray {
+            match self {
+                Self::All => {}
+                Self::Release(name) => counted = count.gray.get(name).copied().unwrap_or_default(),
+                Self::Formal => {
+                    for (name, held_back) in count.gray {
                         counted.current = counted.current.saturating_sub(held_back.current);
                         counted.all = counted.all.saturating_sub(held_back.all);
-                        let left_out = sum.gray.get_or_insert_default();
-                        left_out.entry(name).or_default().all += held_back.all;
+                        sum.gray.entry(name).or_default().all += held_back.all;
                     }
                 }
             }

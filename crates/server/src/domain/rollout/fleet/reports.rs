@@ -25,7 +25,7 @@ impl SimulatedFleet {
                 found.clients.extend_from_slice(&users.clients);
                 // The leader merges the responses, so one of them can have all listeners.
                 if users.listeners.all > 0 {
-                    responses[0].listeners.insert(address.clone(), users.listeners.clone());
+                    responses[0].listeners.insert(address.clone(), users.listeners);
                 }
             }
             sample.add_config(ConfigSample::new(&config.name, *NEW, Some(*OLD)), responses, found);

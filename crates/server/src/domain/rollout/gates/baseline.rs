@@ -12,7 +12,7 @@ use crate::domain::clients::application::Application;
 /// Maximum number of addresses in each list of a baseline.
 const MAX_LISTED: usize = 1000;
 
-/// The number of listeners, summed over all configs, and of healthy instances at one address.
+/// Two counts that nothing uses. Release 0.8.0 cannot read a baseline without them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Footprint {
     listeners: usize,
@@ -37,12 +37,11 @@ pub(super) struct ApplicationBaseline {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StepBaseline {
-    /// The addresses that the step selects, and the others. Earlier releases continue from these.
+    /// The addresses that the step selects.
     cohort: BTreeMap<String, Footprint>,
-    control: BTreeMap<String, Footprint>,
     /// The node processes that responded.
     pub(super) processes: BTreeSet<SetId>,
-    /// Empty if an earlier release wrote the baseline.
+    /// Empty in the baselines that release 0.4 and earlier stored.
     pub(super) groups: Vec<ApplicationBaseline>,
     /// The time of the sample in Unix milliseconds, or 0 if the clients have yet to be selected.
     pub(super) date: u64,
@@ -51,17 +50,11 @@ pub(crate) struct StepBaseline {
 }
 
 impl StepBaseline {
-    /// Divides a sample into the cohort and the control group. Take the sample before the step
+    /// Records the cohort and the applications of a sample. Take the sample before the step
     /// begins, or it lacks the HTTP clients that exit as soon as they receive the new content.
     pub(crate) fn new(sample: &ClientSample, rule: &RolloutRule, earlier: &Self) -> Self {
-        let mut footprints = BTreeMap::<&str, Footprint>::new();
         let mut groups = Vec::new();
         for (index, config) in sample.configs.iter().enumerate() {
-            for client in config.listening() {
-                let footprint = footprints.entry(&client.identity.address).or_default();
-                footprint.listeners += 1;
-                footprint.instances = footprint.instances.max(client.instances.len());
-            }
             for (application, clients) in sample.applications(config) {
                 // Kubernetes adds up to a quarter during a deployment, and stops as many later.
                 let before = earlier.size(index, application);
@@ -81,15 +74,9 @@ impl StepBaseline {
         for group in &mut groups {
             group.cohort = spread(group.cohort.drain(..), each).collect();
         }
-        let list = |addresses: &BTreeSet<&str>| {
-            let entry =
-                |at: &&str| ((*at).to_owned(), footprints.get(at).copied().unwrap_or_default());
-            spread(addresses.iter(), MAX_LISTED).map(entry).collect()
-        };
-        let selected = sample.cohort(rule);
+        let selected = spread(sample.cohort(rule).into_iter(), MAX_LISTED);
         Self {
-            cohort: list(&selected),
-            control: list(&(&sample.addresses() - &selected)),
+            cohort: selected.map(|at| (at.to_owned(), Footprint::default())).collect(),
             processes: sample.processes.clone(),
             groups,
             date: sample.date,
@@ -122,6 +109,8 @@ pub(super) fn spread<T>(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -129,5 +118,15 @@ mod tests {
         assert_eq!(spread(0..10, 4).collect::<Vec<_>>(), [0, 3, 5, 8]);
         assert_eq!(spread(0..3, 4).count(), 3);
         assert_eq!(spread(0..10_001, 1000).count(), 1000);
+    }
+
+    #[test]
+    fn stored_baseline_keeps_cohort_with_required_counts() {
+        let cohort = json!({"10.0.0.1": {"listeners": 2, "instances": 1}});
+        let control = json!({"10.0.0.2": {"listeners": 1, "instances": 0}});
+        let stored = json!({"cohort": cohort, "control": control, "processes": []});
+        let baseline: StepBaseline = serde_json::from_value(stored).unwrap();
+        assert_eq!(Vec::from_iter(baseline.cohort()), ["10.0.0.1"]);
+        assert_eq!(json!(baseline)["cohort"], cohort);
     }
 }

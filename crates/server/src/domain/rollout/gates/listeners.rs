@@ -8,7 +8,6 @@ use quorate_core::subscribe::AllWaiters;
 use quorate_raft::node::Node;
 
 use super::sample::{ListenersAt, MAX_ADDRESS_BYTES, MAX_ADDRESSES, NodeSample, SampleScope};
-use crate::domain::clients::application::chosen_name;
 
 /// Samples this node's listeners, except those that a beta, tag or label release serves. Blocking.
 pub(crate) fn local_listeners(node: &Node, scope: &SampleScope) -> NodeSample {
@@ -37,9 +36,7 @@ pub(crate) fn local_listeners(node: &Node, scope: &SampleScope) -> NodeSample {
             let outdated = usize::from(!md5.has_version(Some(*new_md5)));
             let labeled_outdated =
                 scope.labels.iter().any(|it| it.matches(&labels)).then_some(outdated);
-            let name = chosen_name(labels.app());
-            let names = name.map(|name| (name.to_owned(), 1)).into_iter().collect();
-            let listener = ListenersAt { all: 1, outdated, labeled_outdated, connected_ms, names };
+            let listener = ListenersAt { all: 1, outdated, labeled_outdated, connected_ms };
             sample.listeners.entry(address.to_owned()).or_default().add(listener);
         }
     }

@@ -33,8 +33,7 @@ pub(crate) struct SampleScope {
 }
 
 /// The listeners at one address.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ListenersAt {
     pub(crate) all: usize,
     /// The listeners that are not known to have the new content.
@@ -45,9 +44,6 @@ pub(crate) struct ListenersAt {
     /// The creation time of the newest gRPC connection. `None` if all listeners are long polls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) connected_ms: Option<u64>,
-    /// The number of listeners with each application name, for a leader of release 0.4.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) names: BTreeMap<String, usize>,
 }
 
 impl ListenersAt {
@@ -58,9 +54,6 @@ impl ListenersAt {
             *self.labeled_outdated.get_or_insert(0) += outdated;
         }
         self.connected_ms = self.connected_ms.max(other.connected_ms);
-        for (name, count) in other.names {
-            *self.names.entry(name).or_default() += count;
-        }
     }
 
     /// Returns the number of outdated listeners that `rule` selects, or `None` if it selects none.
@@ -75,9 +68,6 @@ pub(crate) struct NodeSample {
     pub(crate) process: SetId,
     pub(crate) listeners: BTreeMap<String, ListenersAt>,
     pub(crate) is_truncated: bool,
-    /// Only release 0.4 fills and reads it.
-    #[serde(default)]
-    pub(crate) failed_starts: BTreeMap<String, Vec<u64>>,
 }
 
 /// The clients of one config.
@@ -170,7 +160,7 @@ impl ClientSample {
                 if let Some(listeners) =
                     earlier.listeners.get(address).filter(|_| !present.contains(address))
                 {
-                    config.listeners.entry(address.clone()).or_insert_with(|| listeners.clone());
+                    config.listeners.entry(address.clone()).or_insert(*listeners);
                     config.clients.push(client.clone());
                 }
             }

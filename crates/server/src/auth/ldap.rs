@@ -24,7 +24,7 @@ pub(super) use self::token_revocation::user_name;
 use self::account_status::AccountStatus;
 use self::dn::{is_dn, normalize};
 use self::search::{LdapRequestError, Membership, Searcher};
-use self::token_revocation::{LdapTokens, TokenSubject};
+use self::token_revocation::LdapTokens;
 use super::credentials::passwords::PasswordTag;
 use super::login::limit::{LoginAttempt, LoginLimit};
 use super::login::queue::{LoginQueue, folded_name};
@@ -217,7 +217,7 @@ impl LdapClient {
         }
     }
 
-    async fn recheck(&self, subjects: &BTreeSet<TokenSubject>) -> Result<(), LdapRequestError> {
+    async fn recheck(&self, subjects: &BTreeSet<String>) -> Result<(), LdapRequestError> {
         self.with_connection(async |mut searcher| {
             let mut failures = 0;
             for subject in subjects {
@@ -226,11 +226,11 @@ impl LdapClient {
                     Ok(groups) => {
                         failures = 0;
                         self.tokens.update(subject, groups.as_ref());
-                        if let (TokenSubject::Name(name), None) = (subject, groups) {
+                        if groups.is_none() {
                             // The user is deleted, locked or disabled, so remove the user's cached
                             // logins. They would otherwise succeed and return a revoked token.
                             self.cache.lock().retain(|_, (_, user)| {
-                                user.as_ref().is_none_or(|user| user.name != *name)
+                                user.as_ref().is_none_or(|user| user.name != *subject)
                             });
                         }
                     }
@@ -251,12 +251,9 @@ impl LdapClient {
 /// Returns the groups of a token's user, or `None` if the user is deleted, locked or disabled.
 async fn current_groups(
     searcher: &mut Searcher<'_>,
-    subject: &TokenSubject,
+    name: &str,
 ) -> Result<Option<Membership>, LdapRequestError> {
-    let user = match subject {
-        TokenSubject::Name(name) => searcher.user_by_name(name).await?,
-        TokenSubject::Login(login) => searcher.user_by_login(login).await?,
-    };
+    let user = searcher.user_by_name(name).await?;
     match user.filter(|user| user.status == AccountStatus::Active) {
         Some(user) => searcher.groups(&user).await.map(Some),
         None => Ok(None),
@@ -339,7 +336,7 @@ impl Auth {
             BindOutcome::Blocked => return Ok(None),
         };
         let ttl = if let Some(user) = &result {
-            ldap.tokens.update(&TokenSubject::Name(user.name.clone()), Some(&user.groups));
+            ldap.tokens.update(&user.name, Some(&user.groups));
             self.warn_about_ambiguous_groups(user);
             ldap.settings.revalidation_interval
         } else {

@@ -34,11 +34,13 @@ pub(in crate::auth) fn user_name(credential: &str) -> Option<String> {
 #[derive(Debug, Deserialize)]
 struct LdapClaims {
     iss: String,
+    /// The value of the user name attribute.
     sub: String,
     #[serde(default)]
     groups: Vec<String>,
-    /// The normalized DNs of the user's groups. Absent in tokens that Quorate 0.2 issued.
-    group_dns: Option<Vec<String>>,
+    /// The normalized DNs of the user's groups.
+    #[serde(default)]
+    group_dns: Vec<String>,
 }
 
 impl LdapClaims {
@@ -46,30 +48,15 @@ impl LdapClaims {
         serde_json::from_str(credential).ok().filter(|claims: &Self| claims.iss == LDAP_ISSUER)
     }
 
-    fn subject(&self) -> TokenSubject {
-        let name = self.sub.clone();
-        if self.group_dns.is_some() { TokenSubject::Name(name) } else { TokenSubject::Login(name) }
-    }
-
     fn are_covered_by(&self, current: &Membership) -> bool {
         self.groups.iter().all(|name| current.names.contains(name))
-            && self.group_dns.iter().flatten().all(|dn| current.dns.contains(dn))
+            && self.group_dns.iter().all(|dn| current.dns.contains(dn))
     }
-}
-
-/// The name by which a token's user is looked up on the LDAP server.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum TokenSubject {
-    /// The value of the user name attribute.
-    Name(String),
-    /// The name typed at login, which tokens issued by Quorate 0.2 carry.
-    Login(String),
 }
 
 #[derive(Debug)]
 struct TrackedCredential {
     claims: LdapClaims,
-    subject: TokenSubject,
     is_revoked: bool,
     /// When an early recheck was last requested.
     requested: Instant,
@@ -80,7 +67,7 @@ struct TrackedCredential {
 pub(super) struct LdapTokens {
     tracked: Mutex<HashMap<Box<str>, TrackedCredential>>,
     /// Users to recheck before the next periodic round.
-    early: Mutex<BTreeSet<TokenSubject>>,
+    early: Mutex<BTreeSet<String>>,
     has_early: Notify,
     version: AtomicU64,
 }
@@ -97,7 +84,7 @@ impl LdapTokens {
         if let Some(entry) = tracked.get_mut(credential) {
             if entry.is_revoked && entry.requested.elapsed() >= EARLY_RECHECK_INTERVAL {
                 entry.requested = Instant::now();
-                self.recheck_early(entry.subject.clone());
+                self.recheck_early(entry.claims.sub.clone());
             }
             return entry.is_revoked;
         }
@@ -111,15 +98,14 @@ impl LdapTokens {
             // are tracked again.
             self.version.fetch_add(1, Ordering::Release);
         }
-        let subject = claims.subject();
         let requested = Instant::now();
-        self.recheck_early(subject.clone());
-        let new = TrackedCredential { claims, subject, is_revoked: false, requested };
+        self.recheck_early(claims.sub.clone());
+        let new = TrackedCredential { claims, is_revoked: false, requested };
         tracked.insert(credential.into(), new);
         false
     }
 
-    fn recheck_early(&self, subject: TokenSubject) {
+    fn recheck_early(&self, subject: String) {
         let mut early = self.early.lock();
         if early.len() < MAX_TRACKED {
             early.insert(subject);
@@ -128,14 +114,14 @@ impl LdapTokens {
     }
 
     /// Waits until an early recheck is requested, and returns the users concerned. Cancel safe.
-    pub(super) async fn early_subjects(&self) -> BTreeSet<TokenSubject> {
+    pub(super) async fn early_subjects(&self) -> BTreeSet<String> {
         self.has_early.notified().await;
         std::mem::take(&mut *self.early.lock())
     }
 
     /// Returns the users of all tracked credentials.
-    pub(super) fn subjects(&self) -> BTreeSet<TokenSubject> {
-        self.tracked.lock().values().map(|entry| entry.subject.clone()).collect()
+    pub(super) fn subjects(&self) -> BTreeSet<String> {
+        self.tracked.lock().values().map(|entry| entry.claims.sub.clone()).collect()
     }
 
     /// Returns a counter that grows whenever a credential is revoked or restored.
@@ -144,9 +130,9 @@ impl LdapTokens {
     }
 
     /// Revokes or restores a user's credentials. `current` is `None` if the user is deleted, locked or disabled.
-    pub(super) fn update(&self, subject: &TokenSubject, current: Option<&Membership>) {
+    pub(super) fn update(&self, subject: &str, current: Option<&Membership>) {
         let mut tracked = self.tracked.lock();
-        for entry in tracked.values_mut().filter(|entry| entry.subject == *subject) {
+        for entry in tracked.values_mut().filter(|entry| entry.claims.sub == subject) {
             let is_revoked = !current.is_some_and(|current| entry.claims.are_covered_by(current));
             if std::mem::replace(&mut entry.is_revoked, is_revoked) != is_revoked {
                 self.version.fetch_add(1, Ordering::Release);
@@ -170,13 +156,11 @@ mod tests {
     fn credential_is_revoked_when_user_or_group_is_lost() {
         let tokens = LdapTokens::default();
         let ada = credential("ada", &[&"ops".to_owned()], &[&"cn=dev,o=x".to_owned()]);
-        let released = r#"{"iss":"ldap","sub":"bob@example.org","groups":[]}"#;
-        for other in [&*ada, released, "0123456789ab", r#"{"iss":"https://a.example","sub":"e"}"#] {
+        let bob = credential("bob", &[], &[]);
+        for other in [&*ada, &*bob, "0123456789ab", r#"{"iss":"https://a.example","sub":"e"}"#] {
             assert!(!tokens.is_revoked(other));
         }
-        let subject = TokenSubject::Name("ada".to_owned());
-        let expected = [subject.clone(), TokenSubject::Login("bob@example.org".to_owned())];
-        assert_eq!(tokens.subjects(), BTreeSet::from(expected));
+        assert_eq!(Vec::from_iter(tokens.subjects()), ["ada", "bob"]);
         for (current, is_revoked) in [
             (Some(membership(&["ops", "new"], &["cn=dev,o=x"])), false),
             (Some(membership(&["new"], &["cn=dev,o=x"])), true),
@@ -184,9 +168,9 @@ mod tests {
             (None, true),
             (Some(membership(&["ops"], &["cn=dev,o=x"])), false),
         ] {
-            tokens.update(&subject, current.as_ref());
+            tokens.update("ada", current.as_ref());
             assert_eq!(tokens.is_revoked(&ada), is_revoked, "{current:?}");
-            assert!(!tokens.is_revoked(released));
+            assert!(!tokens.is_revoked(&bob));
         }
     }
 
@@ -201,7 +185,7 @@ mod tests {
         assert_eq!([requests_recheck(), requests_recheck()], [true, false]);
         tokio::time::advance(EARLY_RECHECK_INTERVAL).await;
         assert!(!requests_recheck());
-        tokens.update(&TokenSubject::Name("ada".to_owned()), None);
+        tokens.update("ada", None);
         assert_eq!([requests_recheck(), requests_recheck()], [true, false]);
     }
 }

@@ -108,13 +108,7 @@ fn encode_cursor(cursor: &InvalidationCursor) -> String {
 fn decode_cursor(text: &str) -> Option<InvalidationCursor> {
     let parts = text.split(SEPARATOR).map(|part| u64::from_str_radix(part, 16).ok());
     let parts: Vec<u64> = parts.collect::<Option<_>>()?;
-    let (revision, number, node, epoch, cluster) = match parts[..] {
-        [revision, number, node, epoch, cluster] => (revision, number, node, epoch, cluster),
-        // A cursor from an older release has no cluster ID. Use 0, which makes the client reload
-        // everything.
-        [revision, number, node, epoch] => (revision, number, node, epoch, 0),
-        _ => return None,
-    };
+    let [revision, number, node, epoch, cluster] = parts[..] else { return None };
     Some(InvalidationCursor {
         cluster,
         revision: Revision(revision),
@@ -178,8 +172,7 @@ mod tests {
         let cursor =
             InvalidationCursor { cluster: 99, revision: Revision(4711), number: 17, issued_by: by };
         assert_eq!(decode_cursor(&encode_cursor(&cursor)), Some(cursor));
-        assert_eq!(decode_cursor("1~2~3~4").map(|cursor| cursor.cluster), Some(0));
-        for text in ["", "1~2~3", "1~2~3~4~5~6", "1~2~3~x", "~~~"] {
+        for text in ["", "1~2~3~4", "1~2~3~4~5~6", "1~2~3~4~x", "~~~"] {
             assert_eq!(decode_cursor(text), None, "{text}");
         }
     }

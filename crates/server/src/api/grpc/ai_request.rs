@@ -17,7 +17,22 @@ use crate::domain::discovery::instances::RegistrationKind;
 
 impl From<AiError> for GrpcError {
     fn from(error: AiError) -> Self {
-        Self::new(error.grpc_code(), error.client_message())
+        let code = match &error {
+            AiError::Missing(_) | AiError::Invalid(_) | AiError::TooLarge(_) => 400,
+            AiError::Denied(_) => 403,
+            AiError::NotFound(..) => 404,
+            AiError::NameExists(_)
+            | AiError::VersionExists(_)
+            | AiError::Blocked { .. }
+            | AiError::NotRequested(_) => 409,
+            AiError::Malformed { .. } | AiError::Contended(_) => 500,
+            AiError::Failed(failure) => match failure.status().as_u16() {
+                // The SDKs take 503 as a rate limit. Failed config writes have code 500 too.
+                503 => 500,
+                code => code.into(),
+            },
+        };
+        Self::new(code, error.client_message())
     }
 }
 
@@ -104,5 +119,23 @@ pub(super) async fn deregister_endpoints(
     let deadline = server.app.deadline();
     for (service, overrides) in removed.unwrap_or_default() {
         overrides.remove(&server.app.node, &service, deadline).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use quorate_raft::error::ProposeError;
+
+    use super::*;
+    use crate::domain::operation::error::{OperationError, Subject};
+
+    #[test]
+    fn unknown_outcome_is_reported_as_unknown() {
+        let cause = ProposeError::OutcomeUnknown { waited: Duration::from_secs(5) };
+        let error = AiError::from(OperationError::Propose { subject: Subject::Changes(3), cause });
+        let GrpcError { error: code, message, .. } = error.into();
+        assert_eq!((code, &*message), (500, "data publish outcome unknown, changes=3"));
     }
 }

@@ -25,7 +25,7 @@ use crate::domain::discovery::instances::{self, RegistrationKind, StaleOverrides
 use crate::domain::discovery::service_info::ListFormat;
 use crate::domain::discovery::subscribe::Subscriber;
 use crate::domain::discovery::{connection_instances, draining, services};
-use crate::domain::operation::naming_error::NamingError;
+use crate::domain::operation::naming_error::{NamingError, NamingRejection};
 
 /// Maximum number of instances in a batch registration.
 const MAX_BATCH_INSTANCES: usize = 10_000;
@@ -76,7 +76,7 @@ impl From<NamingError> for GrpcError {
     fn from(error: NamingError) -> Self {
         match error {
             // Nacos's code for an exceeded threshold.
-            NamingError::Rejected { status, text, .. } if status == 429 => {
+            NamingError::Rejected { kind: NamingRejection::CapacityFull, text, .. } => {
                 Self::new(OVER_THRESHOLD, text)
             }
             NamingError::Rejected { text, .. } => exception(text),

@@ -4,6 +4,7 @@
 //! and a body always has a `Content-Length`.
 //!
 //! - [`error_code`], [`denial`], [`stale_header`]: the headers that Quorate adds.
+//! - [`status`]: the statuses of domain errors.
 //! - [`budget`], [`stream`]: large and streamed bodies.
 //! - [`audit_subject`]: the details that a response carries to the audit log.
 
@@ -12,6 +13,7 @@ pub(crate) mod budget;
 pub(crate) mod denial;
 pub(crate) mod error_code;
 pub(crate) mod stale_header;
+pub(crate) mod status;
 pub(crate) mod stream;
 
 use std::pin::Pin;

@@ -1,6 +1,5 @@
-//! Errors of the AI registry, with their HTTP statuses and Nacos's gRPC codes.
+//! Errors of the AI registry.
 
-use hyper::StatusCode;
 use quorate_core::key::GroupKey;
 
 use crate::auth::{AiName, Denied};
@@ -150,53 +149,10 @@ impl AiError {
         Self::Blocked { message, failure: Box::new(failure) }
     }
 
-    /// Returns the HTTP status.
-    pub(crate) const fn status(&self) -> StatusCode {
-        match self {
-            Self::Missing(_) | Self::Invalid(_) | Self::TooLarge(_) => StatusCode::BAD_REQUEST,
-            Self::NotFound(..) => StatusCode::NOT_FOUND,
-            Self::NameExists(_)
-            | Self::VersionExists(_)
-            | Self::Blocked { .. }
-            | Self::NotRequested(_) => StatusCode::CONFLICT,
-            Self::Malformed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Contended(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Denied(_) => StatusCode::FORBIDDEN,
-            Self::Failed(failure) => failure.status(),
-        }
-    }
-
-    /// Returns the `errorCode` of a gRPC response.
-    pub(crate) fn grpc_code(&self) -> u64 {
-        match self.status() {
-            // The SDKs take 503 as a rate limit. Failed config writes have code 500 too.
-            StatusCode::SERVICE_UNAVAILABLE => 500,
-            status => status.as_u16().into(),
-        }
-    }
-
     /// Returns the message for the client. It reports an unknown write outcome as such.
     pub(crate) fn client_message(&self) -> String {
         let message =
             if let Self::Failed(failure) = self { failure.client_message() } else { None };
         message.unwrap_or_else(|| self.to_string())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use quorate_raft::error::ProposeError;
-
-    use super::*;
-    use crate::domain::operation::error::Subject;
-
-    #[test]
-    fn unknown_outcome_is_reported_as_unknown() {
-        let cause = ProposeError::OutcomeUnknown { waited: Duration::from_secs(5) };
-        let error = AiError::from(OperationError::Propose { subject: Subject::Changes(3), cause });
-        assert_eq!(error.client_message(), "data publish outcome unknown, changes=3");
-        assert_eq!((error.status().as_u16(), error.grpc_code()), (503, 500));
     }
 }

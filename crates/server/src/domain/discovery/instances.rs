@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyper::StatusCode;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::registry::liveness::HeartbeatResult;
 use quorate_core::naming::{
@@ -18,7 +17,7 @@ use super::{BEST_EFFORT_TIMEOUT, draining, write_kv};
 use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
-use crate::domain::operation::naming_error::{NamingCode, NamingError};
+use crate::domain::operation::naming_error::{NamingCode, NamingError, NamingRejection};
 use crate::domain::operation::propose::update_kv;
 use crate::domain::service_records::{self, InstanceOverride, Service, snapshot};
 
@@ -90,7 +89,7 @@ fn capacity_full(node: &Node, key: &ServiceKey) -> NamingError {
         "the capacity for ephemeral instances is full{source}, and no reserve is left for \
          namespace {namespace:?}; deregister instances, or raise the memory limit on every voter"
     );
-    NamingError::Rejected { status: StatusCode::TOO_MANY_REQUESTS, code: NamingCode::Server, text }
+    NamingError::Rejected { kind: NamingRejection::CapacityFull, code: NamingCode::Server, text }
 }
 
 /// The type of a request that registers ephemeral instances.

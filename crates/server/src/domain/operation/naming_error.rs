@@ -1,7 +1,5 @@
 //! Errors of operations on services and instances, with Nacos's codes and messages.
 
-use hyper::StatusCode;
-
 use super::error::OperationError;
 
 /// The reason a naming operation failed.
@@ -10,8 +8,8 @@ pub(crate) enum NamingError {
     /// The request was rejected, with Nacos's code and message.
     #[error("{text}")]
     Rejected {
-        /// The HTTP status.
-        status: StatusCode,
+        /// The kind of reason.
+        kind: NamingRejection,
         /// Nacos's error code.
         code: NamingCode,
         /// The message for the client.
@@ -20,6 +18,17 @@ pub(crate) enum NamingError {
     /// A replicated read or write failed.
     #[error(transparent)]
     Failed(#[from] OperationError),
+}
+
+/// The kinds of reasons for which a naming request is rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NamingRejection {
+    /// The request is invalid, or contradicts the state of the service.
+    Invalid,
+    /// The service or the instance does not exist.
+    NotFound,
+    /// The capacity for instances is full, so the same request can succeed later.
+    CapacityFull,
 }
 
 /// Nacos's error codes for naming.
@@ -56,14 +65,14 @@ impl NamingCode {
 }
 
 impl NamingError {
-    /// Creates an error with status 400.
+    /// Creates the error for an invalid request.
     pub(crate) fn new(code: NamingCode, text: impl Into<String>) -> Self {
-        Self::Rejected { status: StatusCode::BAD_REQUEST, code, text: text.into() }
+        Self::Rejected { kind: NamingRejection::Invalid, code, text: text.into() }
     }
 
-    /// Creates an error with status 404.
+    /// Creates the error for a missing service or instance.
     pub(crate) fn not_found(code: NamingCode, text: impl Into<String>) -> Self {
-        Self::Rejected { status: StatusCode::NOT_FOUND, code, text: text.into() }
+        Self::Rejected { kind: NamingRejection::NotFound, code, text: text.into() }
     }
 
     /// Creates an error in the format of an exception that Nacos throws while it handles a request.

@@ -17,6 +17,7 @@ use crate::api::http::request::{body, client_address};
 use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::stale_header::mark_if_stale;
+use crate::api::http::response::status::ai_status;
 use crate::api::http::response::{Response, malformed, set_revision};
 use crate::api::params::NAMESPACE;
 use crate::api::state::App;
@@ -36,7 +37,7 @@ const VERSION_EXISTS: ResultCode = ResultCode(50002, "MCP server version has exi
 
 impl From<AiError> for ApiError {
     fn from(error: AiError) -> Self {
-        let status = error.status();
+        let status = ai_status(&error);
         let text = error.to_string();
         let render = |code| Self::Status(status, code, text).render(ApiVersion::Admin);
         let response = match error {

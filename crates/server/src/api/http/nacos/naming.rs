@@ -31,6 +31,7 @@ use crate::api::http::request::sender::{Client, LOCAL_ONLY};
 use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::denial::with_reason;
 use crate::api::http::response::error_code::WithErrorCode;
+use crate::api::http::response::status::naming_status;
 use crate::api::http::response::{
     PLAIN_JSON, Response, TEXT, error_page, json, malformed, plain_error, respond,
 };
@@ -63,8 +64,8 @@ fn code(code: NamingCode) -> ResultCode {
 impl From<NamingError> for ApiError {
     fn from(error: NamingError) -> Self {
         match error {
-            NamingError::Rejected { status, code, text } => {
-                Self::Status(status, self::code(code), text)
+            NamingError::Rejected { kind, code, text } => {
+                Self::Status(naming_status(kind), self::code(code), text)
             }
             NamingError::Failed(failure) => Self::Failed(failure),
         }

@@ -16,6 +16,7 @@ use crate::api::http::native::pipeline::reply::{
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
+use crate::api::http::response::status::naming_status;
 use crate::api::native_types::service::{
     InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
 };
@@ -275,7 +276,7 @@ pub(crate) async fn update_instances(
     let changed =
         batch_update::change(&app.node, &key, &addresses, &update, max, app.deadline()).await;
     let revision = changed.map_err(|invalid| match invalid {
-        NamingError::Rejected { status, text, .. } => error_response(status, &text),
+        NamingError::Rejected { kind, text, .. } => error_response(naming_status(kind), &text),
         NamingError::Failed(failure) => failed(&failure),
     })?;
     Ok(ok(&InstancesUpdated { revision: revision.0, instances: addresses.len() }))

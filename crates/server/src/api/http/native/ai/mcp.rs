@@ -15,6 +15,7 @@ use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
+use crate::api::http::response::status::ai_status;
 use crate::api::native_types::mcp::{McpUpdateAction, McpUpdateRequest, McpUpdateResult};
 use crate::auth::{AiName, Allowed, Read};
 use crate::codec::form::{Form, FormError, FormParams};
@@ -58,7 +59,7 @@ pub(crate) fn invalid(reason: &dyn Display) -> EarlyResponse {
 }
 
 pub(crate) fn ai_failed(error: AiError) -> EarlyResponse {
-    let response = *error_response(error.status(), &error.client_message());
+    let response = *error_response(ai_status(&error), &error.client_message());
     Box::new(match error {
         AiError::Denied(denied) => return denied.into(),
         AiError::Failed(failure) => response.with_code_of(&failure),

@@ -95,54 +95,58 @@ fn output(
     HandlerOutput { body: if outcome.is_ok() { more(object) } else { object }, outcome }
 }
 
-/// Parses and validates an instance. The outer error is malformed JSON; the inner one is an invalid
-/// value.
-fn instance(
-    server: &Server,
-    fields: &JsonFields,
-) -> Result<Result<Instance, GrpcError>, JsonError> {
-    let ip = fields.borrowed("ip")?.unwrap_or_default();
-    let port = fields.borrowed("port")?;
-    let cluster = fields.borrowed("clusterName")?.filter(|name| !name.trim().is_empty());
-    let weight = fields.borrowed("weight")?.map_or(Some(1.0), |text| weight(&text));
-    let healthy = fields.flag("healthy", true)?;
-    let enabled = fields.flag("enabled", true)?;
-    let id = match fields.borrowed("instanceId")?.filter(|id| !id.trim().is_empty()) {
-        Some(id) => InstanceId::Given(id.into()),
-        None if cluster.is_none() => InstanceId::NoCluster,
-        None => InstanceId::Simple,
-    };
-    let pairs: Vec<_> = fields.object("metadata")?.unwrap_or_default().texts().collect();
-    let metadata: Metadata =
-        pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    let checked = || {
+/// The fields of an instance, before validation. Malformed JSON is reported first, but an invalid
+/// value only after the caller has been authorized.
+struct SentInstance<'a> {
+    ip: Cow<'a, str>,
+    port: Option<Cow<'a, str>>,
+    cluster: Option<Cow<'a, str>>,
+    weight: f64,
+    healthy: bool,
+    enabled: bool,
+    id: InstanceId,
+    metadata: Metadata,
+}
+
+impl<'a> SentInstance<'a> {
+    fn read(fields: &'a JsonFields) -> Result<Self, JsonError> {
+        let ip = fields.borrowed("ip")?.unwrap_or_default();
+        let port = fields.borrowed("port")?;
+        let cluster = fields.borrowed("clusterName")?.filter(|name| !name.trim().is_empty());
+        let weight = fields.borrowed("weight")?.map_or(Some(1.0), |text| weight(&text));
+        let healthy = fields.flag("healthy", true)?;
+        let enabled = fields.flag("enabled", true)?;
+        let id = match fields.borrowed("instanceId")?.filter(|id| !id.trim().is_empty()) {
+            Some(id) => InstanceId::Given(id.into()),
+            None if cluster.is_none() => InstanceId::NoCluster,
+            None => InstanceId::Simple,
+        };
+        let pairs: Vec<_> = fields.object("metadata")?.unwrap_or_default().texts().collect();
+        let metadata = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let weight = weight.ok_or(JsonError::Malformed)?;
+        Ok(Self { ip, port, cluster, weight, healthy, enabled, id, metadata })
+    }
+
+    fn validate(self, server: &Server) -> Result<Instance, ParamError> {
+        let Self { ip, port, cluster, weight, healthy, enabled, id, metadata } = self;
         check::address(&ip, cluster.as_deref().unwrap_or_default())?;
         let max = server.app.limits.metadata.unwrap_or(check::METADATA_OVER_GRPC);
         check::metadata(&metadata, max)?;
         if let InstanceId::Given(id) = &id {
             check::instance_id(id)?;
         }
-        check::port(port.as_deref().unwrap_or("0"))
-    };
-    let port = match checked() {
-        Ok(port) => port,
-        Err(reason) => return Ok(Err(invalid(reason))),
-    };
-    let Some(weight) = weight else { return Err(JsonError::Malformed) };
-    let ip = ip.into();
-    let cluster = cluster.and_then(|name| Instance::normalize_cluster(&name));
-    Ok(Ok(Instance { ip, port, cluster, weight, enabled, healthy, metadata, id }))
+        let port = check::port(port.as_deref().unwrap_or("0"))?;
+        let cluster = cluster.and_then(|name| Instance::normalize_cluster(&name));
+        Ok(Instance { ip: ip.into(), port, cluster, weight, enabled, healthy, metadata, id })
+    }
 }
 
-/// Parses the `instance` field of a request.
-fn parse_instance_field(
+/// Validates the `instance` field of a request, which must be present.
+fn required_instance(
     server: &Server,
-    fields: &JsonFields,
-) -> Result<Result<Instance, GrpcError>, JsonError> {
-    match fields.object("instance")? {
-        Some(sent) => instance(server, &sent),
-        None => Ok(Err(exception("Instance can not be null."))),
-    }
+    sent: Option<SentInstance<'_>>,
+) -> Result<Instance, GrpcError> {
+    sent.ok_or_else(|| exception("Instance can not be null."))?.validate(server).map_err(invalid)
 }
 
 const REGISTER: &str = "registerInstance";
@@ -157,10 +161,11 @@ pub(super) async fn handle_instance(
     let RequestContext { server, connection, caller } = context;
     let sent_service = SentService::read(fields)?;
     let kind = fields.borrowed("type")?.unwrap_or_default();
-    let sent = parse_instance_field(server, fields)?;
+    let object = fields.object("instance")?;
+    let sent = object.as_ref().map(SentInstance::read).transpose()?;
     let result = async {
         let key = caller.authorize(sent_service.key()?)?;
-        let instance = sent?;
+        let instance = required_instance(server, sent)?;
         match &*kind {
             REGISTER => {
                 instances::check(&instance)?;
@@ -276,9 +281,8 @@ pub(super) async fn handle_batch(
     let RequestContext { server, connection, caller } = context;
     let sent_service = SentService::read(fields)?;
     let kind = fields.borrowed("type")?.unwrap_or_default();
-    let sent = fields.objects("instances")?;
-    let sent = sent.iter().map(|sent| instance(server, sent));
-    let sent: Vec<_> = sent.collect::<Result<_, _>>()?;
+    let objects = fields.objects("instances")?;
+    let sent: Vec<_> = objects.iter().map(SentInstance::read).collect::<Result<_, _>>()?;
     let result = async {
         let key = caller.authorize(sent_service.key()?)?;
         if kind != REGISTER_MANY {
@@ -289,8 +293,9 @@ pub(super) async fn handle_batch(
                 "too many instances in one request: the limit is {MAX_BATCH_INSTANCES}"
             )));
         }
-        let instances: Vec<Instance> = sent.into_iter().collect::<Result<_, _>>()?;
-        publish(server, connection, &key, instances.into(), RegistrationKind::Batch).await
+        let instances = sent.into_iter().map(|it| it.validate(server).map_err(invalid));
+        let instances = instances.collect::<Result<_, _>>()?;
+        publish(server, connection, &key, instances, RegistrationKind::Batch).await
     };
     Ok(output(result.await, |object| object.text("type", &kind)))
 }
@@ -300,12 +305,13 @@ pub(super) async fn persistent(context: RequestContext<'_>, fields: &JsonFields)
     let RequestContext { server, caller, .. } = context;
     let sent_service = SentService::read(fields)?;
     let kind = fields.borrowed("type")?.unwrap_or_default();
-    let sent = parse_instance_field(server, fields)?;
+    let object = fields.object("instance")?;
+    let sent = object.as_ref().map(SentInstance::read).transpose()?;
     let node = &server.app.node;
     let deadline = server.app.deadline();
     let result = async {
         let key = caller.authorize(sent_service.key()?)?;
-        let instance = sent?;
+        let instance = required_instance(server, sent)?;
         match &*kind {
             REGISTER => {
                 let cause = ChangeCause::ClientRequest;

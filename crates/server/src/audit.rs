@@ -130,8 +130,7 @@ pub(crate) struct AuditFilter {
     pub(crate) user: Option<String>,
     /// Whether to return only requests that were or would be denied.
     pub(crate) is_refused: bool,
-    /// The latest record time to return, in Unix milliseconds, inclusive. Older Quorate releases
-    /// ignore this field and the following ones.
+    /// The latest record time to return, in Unix milliseconds, inclusive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) until_ms: Option<u64>,
     /// A lowercase [`name_filter`] pattern that the record's action or route must match.
@@ -142,8 +141,8 @@ pub(crate) struct AuditFilter {
     pub(crate) resource: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<Outcome>,
-    /// Whether a node also searches its config changes. Releases up to 0.8 neither send nor
-    /// understand this, and list config changes only from their history.
+    /// Whether a node also searches its config changes. Release 0.8.0 neither sends nor
+    /// understands this, and lists config changes only from its history.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) with_changes: bool,
 }

@@ -119,7 +119,7 @@ async fn secrets_never_leak() {
     let (captured, mut tasks) = (CapturedTraffic::default(), JoinSet::new());
     let mut auth_cluster = start(&captured, &mut tasks).await;
     let token = admin_ok(&auth_cluster.cluster, &["token", "add", "dev", "--expires", "1h"]).await;
-    // Also search for the cluster secret in hexadecimal, which is how earlier releases sent it.
+    // Also search for the cluster secret in hexadecimal, the form that it would have in a header.
     let hex_secret: String = SECRET.bytes().map(|byte| format!("{byte:02x}")).collect();
     let mut secrets =
         vec![SECRET, &hex_secret, WRONG_PASSWORD, NEW_PASSWORD, PASSWORD, token.trim()];

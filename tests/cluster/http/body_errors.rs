@@ -175,7 +175,7 @@ async fn empty_list_is_ignored_only_beside_another_alternative() {
     ] {
         assert_rejected(&auth, "POST", "rollouts", rollout(step).to_string(), text).await;
     }
-    // A node of an earlier release could not read this policy.
+    // A node of release 0.8.0 could not read this policy.
     let policy = json!({"strategies": {"slow": {"steps": [last]}}}).to_string();
     let report = post("policy/check", json!({"content": policy})).await;
     assert!(report.to_string().contains("exactly one of count"), "{report}");

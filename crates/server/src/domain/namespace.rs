@@ -152,8 +152,7 @@ pub(crate) async fn edit(
 }
 
 /// Returns whether a namespace has active gray releases, which can exist without a formal config.
-/// This is checked before a removal is proposed, because the state machine of older Quorate
-/// versions does not check it.
+/// This is checked before a removal is proposed, because apply does not check it.
 fn has_gray_releases(state: &State, id: &NamespaceId) -> bool {
     let mut in_namespace =
         state.all_gray_releases().filter(|(key, _)| key.namespace() == id.as_str());

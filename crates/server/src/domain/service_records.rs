@@ -140,7 +140,7 @@ pub(crate) struct InstanceOverride {
     pub(crate) weight: f64,
     pub(crate) metadata: Metadata,
     /// Whether a disabled registration takes precedence. False if an operator enabled an instance
-    /// that had registered as disabled, and in the records of release 0.4, which ignores this field.
+    /// that had registered as disabled, and in the records that release 0.4 and earlier stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) yields: bool,
     /// Whether no operator chose the weight, which a native edit copied from the registration. Only
@@ -250,7 +250,6 @@ pub(crate) fn override_key(service: &ServiceKey, ip: &str, port: u16, cluster: &
 pub(crate) const HOLD_SUFFIX: &str = ":deleted";
 
 /// Returns the key of the hold that keeps an address disabled after its instance was deleted.
-/// Release 0.4 treats a hold as an override without an instance, and removes it after a minute.
 pub(crate) fn hold_key(override_key: &KvKey) -> KvKey {
     KvKey::new(Table::Overlay, &format!("{}{HOLD_SUFFIX}", override_key.name))
 }

@@ -92,7 +92,7 @@ impl GeneralOperation {
             }
             Self::Import => {
                 run(&format!("config export {tree}")).await.expect_success();
-                // An archive from Nacos's export route of release 0.3 can have any config.
+                // A tree can have any config, also one that the export leaves out.
                 let content = run(&format!("config get {name}")).await.expect_success();
                 node.file(&format!("{namespace}/{name}"), &content);
                 undo(&format!("config import {tree} --overwrite")).await

@@ -89,7 +89,7 @@ fn builder(Handler { app, is_overflow, .. }: &Handler) -> http1::Builder {
     http.keep_alive(!is_overflow);
     // hyper ignores the timeout unless it has a timer.
     http.timer(HeaderTimer::new()).header_read_timeout(header_timeout);
-    // Old clients look up header names in Nacos's capitalization, especially `Config-Type`.
+    // Old Nacos clients look up header names in Nacos's capitalization, especially `Config-Type`.
     http.title_case_headers(true);
     // Limit the memory for a request's line and headers. The limit is high because one SDK sends up
     // to 64 KiB of config content in the request line.

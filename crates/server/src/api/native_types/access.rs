@@ -89,7 +89,6 @@ pub enum AccessChange {
         #[cfg_attr(test, schemars(with = "Vec<[String; 2]>"))]
         claims: Vec<(String, String)>,
         roles: BTreeSet<String>,
-        // Older releases reject the remaining fields, so they are sent only when used.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_for_login: bool,
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -112,7 +111,6 @@ pub enum AccessChange {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "AccessChanged"))]
 pub struct AccessChangeResult {
     /// False if the item to remove did not exist.
-    // The oldest releases omit this field.
     #[cfg_attr(test, schemars(with = "bool"))]
     pub done: Option<bool>,
     /// The generated API token, which is returned only once.

@@ -82,7 +82,6 @@ pub struct UnusedEvidence {
 pub struct ConfigSummary {
     #[serde(flatten)]
     pub name: ConfigName,
-    // Older servers omit it.
     #[cfg_attr(test, schemars(with = "ConfigKind"))]
     pub(crate) kind: String,
     pub r#type: String,
@@ -131,14 +130,12 @@ pub struct HistoryList<R = HistoryRow> {
     pub next: Option<String>,
     /// Number of changes in the revision, including entries that have expired or that the caller
     /// cannot read. Present only with the revision parameter, when the page has an entry.
-    // Servers before 0.3.0 omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision_changes: Option<u64>,
-    /// Present with the key parameter, if keys were compared. Release 0.7.0 omits it.
+    /// Present with the key parameter, if keys were compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skipped: Option<SkippedChanges>,
     /// Present only with the at parameter, if the caller may see the config.
-    // Older servers ignore that parameter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version_at: Option<VersionAt>,
     /// Present with the keys or key parameter, if the request names one config that has a history.
@@ -175,7 +172,6 @@ pub enum VersionAt {
 pub struct HistoryRow {
     #[serde(flatten)]
     pub name: ConfigName,
-    // Older servers omit it.
     #[cfg_attr(test, schemars(with = "ConfigKind"))]
     pub(crate) kind: String,
     /// The MCP server or agent that the configuration belongs to, if known.
@@ -201,7 +197,6 @@ pub struct HistoryRow {
     pub(crate) cause: Option<String>,
     pub(crate) rollback_of: Option<u64>,
     /// Empty if the change has no note.
-    // Older servers omit this field.
     pub note: Option<String>,
     /// Present with the keys or key parameter, except for gray releases and content without keys.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -15,7 +15,6 @@ pub struct ReplacementRequest {
     pub key: Option<String>,
     /// At most 100 keys in or below which old is also replaced as a part of a value, if it occurs
     /// once and no character in `A-Za-z0-9._-` is next to it. Then new may have only these characters.
-    // Release 0.7.0 rejects this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inside: Vec<String>,
     /// The whole value as an application reads it, of at most 64 KiB.

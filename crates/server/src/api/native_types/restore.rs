@@ -49,7 +49,6 @@ pub struct RestorePlanReport {
     pub created_later: Vec<ConfigName>,
     pub unchanged: usize,
     /// The data that the operation leaves out.
-    // Older servers omit this and the next field.
     #[serde(default)]
     pub omissions: Vec<Omission>,
     /// The ID of this cluster, for comparison with that of a backup.
@@ -95,12 +94,10 @@ pub struct RestoreRequest {
     #[serde(default)]
     pub request_approval: bool,
     /// With requestApproval, as in a request for a rollout.
-    // Omitted if false, because older servers reject it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub attach: bool,
     /// Checks the batch and writes nothing. The response has the current revision, or the error of
     /// a real request.
-    // Omitted if false, like `attach`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
 }

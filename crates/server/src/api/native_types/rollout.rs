@@ -134,7 +134,6 @@ pub struct OpenChangeRow {
     #[cfg_attr(test, schemars(with = "String", extend("enum" = ["pending", "running", "paused"])))]
     pub state: RolloutState,
     /// Whether the caller has permission to abort the rollout.
-    // Older servers omit it.
     #[serde(rename = "mayAbort", skip_serializing_if = "Option::is_none")]
     pub may_abort: Option<bool>,
 }

@@ -57,7 +57,6 @@ pub struct ServiceRow {
     pub(crate) available: usize,
     /// down: no healthy instance receives traffic, or the service has lost its instances. degraded:
     /// some instance is unhealthy, is disabled or has the weight 0. empty: no instances.
-    // Older servers omit this field, `disabled` and `available`.
     #[cfg_attr(test, schemars(with = "ServiceStatus"))]
     pub status: Option<ServiceStatus>,
     /// The beginning and the cause of the status down, and the subscribers at that time.
@@ -100,7 +99,6 @@ pub struct InstanceRow {
     /// Why the instance is unhealthy. Null for a healthy instance.
     pub unhealthy: Option<UnhealthyCause>,
     /// False for a persistent instance whose health checker is NONE.
-    // Older servers omit this field.
     #[cfg_attr(test, schemars(with = "bool"))]
     pub is_checked: Option<bool>,
     /// Whether the instance is unhealthy but receives traffic, because its service or cluster has

@@ -256,14 +256,11 @@ fn revalidation_compares_claims_matched_at_login() {
     assert_ne!(token_claims.user_id(), other.user_id());
 }
 
-/// Nodes of release 0.2.0 read the same records during a rolling upgrade.
 #[test]
-fn issuer_record_is_compatible_with_previous_release() {
+fn issuer_record_keeps_stored_json() {
     let stored = r#"{"url":"https://a","audience":"q","claims":{"sub":"*"},"roles":["r"],"isForLogin":true,"scopes":["s"]}"#;
     let mut issuer: Issuer = serde_json::from_str(stored).unwrap();
     assert_eq!(serde_json::to_string(&issuer).unwrap(), stored);
-    // Release 0.2.0 ignores unknown fields, so adding `authParams` must leave the existing fields
-    // unchanged.
     issuer.auth_params.insert("prompt".to_owned(), "consent".to_owned());
     let extended = stored.replace(r#"["s"]"#, r#"["s"],"authParams":{"prompt":"consent"}"#);
     assert_eq!(serde_json::to_string(&issuer).unwrap(), extended);

@@ -184,9 +184,8 @@ impl ConditionalChanges {
         // The deadline is meant for consensus, not for the wait in the work queue.
         let deadline = write.deadline + started.elapsed();
         let subject = Subject::Changes(items.len());
-        // A plain atomic change also works while some members are too old for transactions. With
-        // naming records, the MD5s are not enough: a new endpoint can leave the documents as they
-        // were.
+        // Without naming records, the MD5s of an atomic change detect every conflict. With them, a
+        // new endpoint can leave the documents as they were.
         let command = if naming.is_empty() {
             Command::Changes(items)
         } else {

@@ -25,8 +25,8 @@ pub enum EndKind {
     Replaced,
     /// Quorate closed the connection, or told the client to use another node.
     Moved,
-    /// Quorate closed the connection, because its credential was revoked or has expired. Released
-    /// programs reject a kind that they do not know, so it is encoded as [`Self::Unknown`].
+    /// Quorate closed the connection, because its credential was revoked or has expired. The CLI of
+    /// release 0.8.0 rejects a kind that it does not know, so it is encoded as [`Self::Unknown`].
     #[serde(rename(serialize = "unknown"))]
     #[cfg_attr(test, schemars(skip))]
     Revoked,

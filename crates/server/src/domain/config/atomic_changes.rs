@@ -273,7 +273,7 @@ pub(crate) fn require_revision(
         if current.map(ConfigEntry::modify_revision) != revision {
             return Err(OperationError::CasMismatch { part });
         }
-        // Apply compares the MD5 instead of the revision, because that works at every feature level.
+        // Apply compares the MD5 instead of the revision, which an atomic change cannot expect.
         publish.expected = current.map(|current| ExpectedMd5::Digest(current.md5()));
         publish.presence =
             if current.is_some() { Presence::MustExist } else { Presence::MustNotExist };

@@ -211,7 +211,7 @@ pub fn is_invalid([_, group, data_id]: [&str; 3], content: &[u8]) -> bool {
 }
 
 /// Checks content that is about to replace `stored`. Anything may replace an invalid document, so
-/// that one from an earlier release can still be edited. Blocking.
+/// that a document stored without this check can be edited. Blocking.
 ///
 /// # Errors
 /// [`InvalidDocument`].

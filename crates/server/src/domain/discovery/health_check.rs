@@ -263,7 +263,7 @@ fn request(
     let CheckTarget { host, port, .. } = target;
     let mut request = Request::get(request_target(path)?).body(Empty::new()).ok()?;
     let into = request.headers_mut();
-    // Only a checker that an earlier release stored can have a malformed header.
+    // A write rejects a malformed header, but a stored checker can have one.
     for (name, value) in split_headers(headers).filter_map(parse_header) {
         into.try_append(name, value).ok()?;
     }
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn released_checkers_keep_instances_healthy() {
+    async fn stored_checkers_keep_instances_healthy() {
         use tokio::io::AsyncWriteExt;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -98,7 +98,8 @@ impl ClusterEdit {
         }
         cluster.check_port = self.check_port.unwrap_or(cluster.check_port);
         cluster.uses_instance_port = self.uses_instance_port.unwrap_or(cluster.uses_instance_port);
-        // The values that an old release ignored take effect only once the edit depends on them.
+        // The untried values of a record that is not strict take effect only once an edit
+        // depends on them.
         cluster.is_strict |= self.checker.contains_key("type")
             || STRICT_FIELDS.iter().any(|name| self.checker.contains_key(*name))
             || self.sets_port() && matches!(cluster.checker, Checker::Mysql { .. });

@@ -1,6 +1,6 @@
 //! The ring of rollout, policy and service events: KV entries named after their revision. The leader
 //! removes the oldest of the largest namespace, and records the highest removed revision as that
-//! namespace's floor. Below feature level 11, all namespaces share one floor.
+//! namespace's floor. A state stored below feature level 11 has only the floor that all share.
 
 use std::collections::BTreeMap;
 

@@ -26,9 +26,7 @@ pub struct WebhookRequest {
     /// Pattern for the data ID, in which * matches any characters.
     #[cfg_attr(test, schemars(extend("default" = "*")))]
     pub data_id: Option<String>,
-    /// Without it, an existing webhook keeps its format and a new one is standard. The chat formats
-    /// require feature level 10.
-    // Older servers reject the field.
+    /// Without it, an existing webhook keeps its format and a new one is standard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<WebhookFormat>,
     /// Signing secret: whsec_ followed by 24 to 64 bytes in Base64, or the secret of a DingTalk or

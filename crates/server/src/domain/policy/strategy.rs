@@ -72,12 +72,12 @@ impl Strategy {
         !self.steps.is_empty()
     }
 
-    /// Returns whether the strategy has a `probe` gate, which release 0.3 cannot decode.
+    /// Returns whether the strategy has a `probe` gate.
     pub(crate) fn has_probe(&self) -> bool {
         self.gates.iter().any(|gate| matches!(gate, GateSpec::Probe { .. }))
     }
 
-    /// Like [`Self::parse`], for a policy. A policy is stored as written, and a node of release 0.4
+    /// Like [`Self::parse`], for a policy. A policy is stored as written, and a node of release 0.8.0
     /// rejects all writes to the namespace unless each step has a `bake` with one unit.
     pub(crate) fn parse_in_policy(
         value: &Value,
@@ -198,7 +198,7 @@ fn parse_addresses(operand: &Value, path: &str) -> Result<Vec<String>, InvalidSt
     let addresses =
         addresses.ok_or_else(|| invalid(path, "must be a non-empty array of IP addresses"))?;
     let parse = |(index, address): (usize, &Value)| {
-        // Release 0.4 rejects brackets and zones in a policy, and compares the spelling.
+        // A node of release 0.8.0 rejects a stored policy whose addresses have brackets or zones.
         let address = address.as_str().filter(|address| address.parse::<IpAddr>().is_ok());
         let reason = "must be one IP address, without a port or prefix length";
         address.map(str::to_owned).ok_or_else(|| invalid(format!("{path}[{index}]"), reason))
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn policy_rejects_bake_that_older_nodes_cannot_read() {
+    fn policy_rejects_bake_without_single_unit() {
         for (field, bake) in
             [("bake", json!("1h30m")), ("bake", json!("90 min")), ("bakeMs", json!(5_400_000))]
         {

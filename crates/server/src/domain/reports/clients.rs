@@ -82,7 +82,7 @@ pub(crate) async fn list(
 ) -> Result<ClientPage, SurveyFailure> {
     let Surveyed { summary, silent_nodes, is_cut, gaps } =
         search(node, viewer, filter, |filter, _, groups, _| paginate(filter, groups)).await?;
-    // Release 0.7.0 knows only `isCut`, and must not take an empty page for a complete one.
+    // A program that checks only `isCut` must not take an empty page for a complete one.
     let is_cut = is_cut || gaps.contains(&HoldingGap::Overloaded);
     Ok(ClientPage { silent_nodes, is_cut, incomplete: gaps, ..summary.unwrap_or_default() })
 }

@@ -62,7 +62,6 @@ pub struct ReceivedConfig {
     pub revision: Option<u64>,
     /// The gray release that had this version. That of a staged rollout is named `rollout`.
     pub gray_release: Option<String>,
-    /// Release 0.7.0 omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<HoldingState>,
     pub is_listening: bool,

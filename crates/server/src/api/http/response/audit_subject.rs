@@ -315,8 +315,8 @@ pub(crate) fn list_configs(keys: &[&GroupKey]) -> String {
     list
 }
 
-/// A response extension that makes the audit log record a failure. It is needed because older API
-/// versions report some errors with HTTP 200.
+/// A response extension that makes the audit log record a failure. It is needed because Nacos's older
+/// API versions report some errors with HTTP 200.
 #[derive(Clone, Copy)]
 pub(crate) struct FailedMarker;
 

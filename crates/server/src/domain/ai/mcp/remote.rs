@@ -33,8 +33,8 @@ pub(super) struct ServiceRef {
     service_name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) transport_protocol: Option<String>,
-    /// The `DIRECT` endpoints. They are here because Nacos and release 0.3 replace the whole
-    /// reference in each write, and so never keep an outdated list.
+    /// The `DIRECT` endpoints. They are here because Nacos replaces the whole reference in each
+    /// write, and so never keeps an outdated list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) addresses: Vec<FixedAddress>,
 }

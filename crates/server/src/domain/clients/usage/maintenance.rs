@@ -34,8 +34,8 @@ const MAX_INTERVAL: Duration = Duration::from_mins(4);
 /// The interval as a multiple of the time that preparing a save takes, which limits the use of CPU
 /// and disk by large tables.
 const INTERVAL_FACTOR: u32 = 1000;
-/// Maximum downtime that is not a gap. A node that was away for longer may have run a release
-/// without usage records, or may have been unable to write the file.
+/// Maximum downtime that is not a gap. A node that was away for longer may have served clients
+/// while it was unable to write the file.
 const MAX_DOWNTIME_MS: u64 = 15 * 60_000;
 
 /// The content of the file. It has names and times, but no config content and no hashes of it.

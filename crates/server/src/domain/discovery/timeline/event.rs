@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replacement_is_encoded_with_a_released_cause() {
+    fn replacement_is_encoded_as_deregistration() {
         let address = InstanceAddress { ip: "10.0.0.1".into(), port: 80, cluster: "c".into() };
         let effect = ChangeEffect::Removed;
         let cause = ChangeCause::Replaced;

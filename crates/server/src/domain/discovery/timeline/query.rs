@@ -67,7 +67,7 @@ pub(crate) async fn list(
     if events.is_empty() && is_complete && !services::is_known(&naming.node, key) {
         return None;
     }
-    // Release 0.4's CLI rejects an unknown type, so failed starts are listed as a received change.
+    // Failed starts have no type of their own. They are a received config that has a `change`.
     let failing = failing.into_iter().flat_map(|it| it.programs);
     let failing = failing.filter(|it| it.provides(key));
     events.extend(failing.map(|it| ServiceEvent {

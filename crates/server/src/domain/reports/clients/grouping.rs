@@ -66,8 +66,8 @@ impl ClientGroup {
         !self.findings().is_empty() || self.loses_access_soon()
     }
 
-    /// Returns whether a credential expires soon. That is not a finding, because released programs
-    /// reject a kind of finding that they do not know.
+    /// Returns whether a credential expires soon. That is not a finding, because the CLI of release
+    /// 0.8.0 rejects a kind of finding that it does not know.
     pub(super) fn loses_access_soon(&self) -> bool {
         self.credentials.iter().any(|it| it.expires_soon)
     }

@@ -106,14 +106,13 @@ pub struct ApplicationRow {
     pub(super) connected: usize,
     pub(super) with_problems: usize,
     /// Number of clients that /quorate/v1/problems reports. Unlike withProblems, it ignores the
-    /// outage of a called service, and anonymous denials of curl and wget. Release 0.5.0 omits it.
+    /// outage of a called service, and anonymous denials of curl and wget.
     pub(super) with_own_problems: usize,
     /// Number of processes that ended with connectionLost in the last hour.
     pub(super) crashes: usize,
-    /// The readable services that the clients register, or registered before they ended. Release
-    /// 0.5.0 omits it.
+    /// The readable services that the clients register, or registered before they ended.
     pub(super) services: BTreeSet<ItemName>,
-    /// Number of clients that are connected with an old password. Release 0.6.0 omits it.
+    /// Number of clients that are connected with an old password.
     pub(super) with_old_password: usize,
     /// The credential of these clients that expires first.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -131,7 +130,7 @@ pub struct ClientItem {
     pub status: ItemStatus,
     pub suggestion: Option<Box<ItemSuggestion>>,
     pub finding: Option<Box<ClientFinding>>,
-    /// The state of a config that the client has received. Release 0.7.0 omits it.
+    /// The state of a config that the client has received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<HoldingState>,
     /// The time of the read in Unix milliseconds, if only a usage record shows it.

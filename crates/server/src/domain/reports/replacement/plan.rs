@@ -19,15 +19,14 @@ pub struct ReplacementPlan {
     pub unparsed: usize,
     /// Number of configs that were not searched because their clients encrypt them.
     pub encrypted: usize,
-    /// Whether unchanged also names the places that have the text in an encoded form. Release 0.7.0
-    /// omits this field.
+    /// Whether unchanged also names the places that have the text in an encoded form.
     #[serde(skip_serializing_if = "Not::not")]
     pub checks_encodings: bool,
     /// The positions, from 0, of the request's inside keys that selected a value on this page.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub used_inside: BTreeSet<usize>,
     /// Whether the caller lacks r on some possible config in the namespace and group. It does not
-    /// tell whether such a config exists. Release 0.7.0 omits this field.
+    /// tell whether such a config exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_partial: Option<bool>,
     /// Cursor to send as after for the next page, or null on the last page. Publish nothing before

@@ -48,8 +48,8 @@ impl<'a> NamingParams<'a> {
         let clusters = any(&["clusters"])?;
         let mut ip = any(&["ip"])?;
         if request.route.operation == NamingOperation::Deregister {
-            // Ignore control characters in this check. Earlier releases stored addresses that
-            // contain them, and those instances must stay removable.
+            // Ignore control characters in this check. Stored addresses can contain
+            // them, and those instances must stay removable.
             ip = ip.replace(char::is_control, "").into();
         }
         // Skip the check of the cluster name in two cases. On list routes, `clusterName` may name

@@ -23,8 +23,7 @@ fn action_letters(actions: &[Action], is_allowed: impl Fn(Action) -> bool) -> St
 }
 
 /// Returns the actions to report for a kind of key. `v` and `m` appear only for configs and only
-/// where a role grants them, so that a caller with all permissions gets `rwa`, as in earlier
-/// versions.
+/// where a role grants them, so that a caller with all permissions gets `rwa`.
 fn actions_for(caller: &Caller, kind: ResourceKind) -> &'static [Action] {
     let has_roles = caller.is_enforced() && !caller.is_admin();
     if has_roles && kind == ResourceKind::Config { &Action::ALL } else { GENERAL_ACTIONS }

@@ -119,8 +119,7 @@ pub(crate) fn redirect_callback(app: &App, path: &str, query: &str) -> Option<Re
 struct OidcRequest<T> {
     /// The page's origin and path prefix, which precede `/console/login` in the redirect URI.
     base_url: String,
-    /// The `Quorate-Console` header. `None` for the console of an older release, which expects a
-    /// token instead of a cookie.
+    /// The `Quorate-Console` header. Without it, the response has a token instead of a cookie.
     console: Option<ConsoleRequest>,
     body: T,
 }

@@ -61,8 +61,7 @@ struct RollbackRequest {
     #[serde(default)]
     #[cfg_attr(test, schemars(length(max = MAX_AUTHOR_UNITS)))]
     user: String,
-    /// Reason for the change, stored in the history. One line without control characters. Requires
-    /// feature level 8.
+    /// Reason for the change, stored in the history. One line without control characters.
     #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     note: Option<String>,
     /// Reason for bypassing the namespace's policy, as one line of 1 to 256 characters. Requires

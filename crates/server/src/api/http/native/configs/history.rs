@@ -96,8 +96,8 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<HistoryLis
     }
 }
 
-/// Marks the keys of each change as unknown. Clients of release 0.7.0 ignore `is_busy` and reject a
-/// new reason, so the rows have one that they know.
+/// Marks the keys of each change as unknown. The rows say that they are unavailable, and `is_busy`
+/// gives the cause.
 fn mark_uncompared(mut list: HistoryList, is_by_key: bool) -> HistoryList {
     let unknown = TouchedKeys { unknown: Some(UnknownKeys::Unavailable), ..TouchedKeys::default() };
     list.records.retain_mut(|row| {

@@ -59,8 +59,7 @@ pub(crate) async fn plan(request: NativeRequest) -> NativeResult<Json<Replacemen
     request.reply(&ReplacementPlan { next: next.as_ref().map(encode_plan_cursor), ..plan })
 }
 
-/// Encodes a cursor. Release 0.7.0 understands that of a config, and rejects the others instead of
-/// skipping documents.
+/// Encodes a cursor. That of a gray release or a rollout extends the cursor of its config.
 fn encode_plan_cursor(cursor: &PlanCursor) -> String {
     match cursor {
         PlanCursor::Config(key) => encode_cursor(key),

@@ -1,6 +1,6 @@
 //! The responses and errors of native handlers.
 //!
-//! An error has the body `{"error": text}`. The administrative routes were released with the error
+//! An error has the body `{"error": text}`. The administrative routes have the error
 //! page of Nacos instead, which [`NativeRequest`](super::request::NativeRequest) builds.
 
 use std::marker::PhantomData;

@@ -204,7 +204,7 @@ fn strategy_choice(value: Option<Value>) -> Result<StrategyChoice, RolloutError>
 }
 
 /// Removes an empty `addresses` beside another selector. A policy may not have one, because it is
-/// stored as written, and earlier releases reject it.
+/// stored as written, and release 0.8.0 rejects it.
 fn remove_unset_selectors(strategy: &mut Value) {
     const SELECTORS: Alternatives =
         Alternatives { lists: &["addresses"], others: &["count", "percent", "labels"] };

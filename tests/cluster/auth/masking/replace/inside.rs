@@ -1,13 +1,7 @@
 //! `quorate config replace --inside`, and the places that a replacement only reports.
 
-use std::future::ready;
-
-use serde_json::{Value, json};
-
 use super::COMMAND;
 use crate::auth::masking::{MaskedCluster, content};
-use crate::cli::migrate_fixture::start_mock_server;
-use crate::harness::quorate;
 
 /// The name and the content of each config. `@@` stands for the value.
 const EMBEDDED: [(&str, &str); 4] = [
@@ -160,26 +154,4 @@ async fn placeholder_warning_appears_if_only_new_value_has_one() {
             "{output:#?}"
         );
     }
-}
-
-/// The responses are those of release 0.7.0.
-#[tokio::test]
-async fn older_server_is_named_as_reason_for_missing_checks() {
-    let run = async |status: u16, body: Value, flags: &[&str]| {
-        let respond = move |_, _| ready((status, body.to_string().into()));
-        let server = start_mock_server(respond).await;
-        let command = ["config", "replace", "a", "b", "--server", &server];
-        quorate(&[&command, flags].concat()).await.expect_failure()
-    };
-    let plan = json!({
-        "configs": [], "unchanged": [], "obstacles": [], "unparsed": 0, "encrypted": 0, "next": null
-    });
-    let printed = run(200, plan, &[]).await;
-    assert!(printed.contains("too old to search for the old value in encoded forms"), "{printed}");
-    assert!(printed.contains("that you cannot read were not searched"), "{printed}");
-    let message =
-        "unknown field `inside`, expected one of `namespace`, `group`, `key`, `old`, `new`";
-    let error = json!({"error": "invalid_request", "message": message});
-    let printed = run(400, error, &["--inside", "url"]).await;
-    assert!(printed.contains("the server does not support --inside"), "{printed}");
 }

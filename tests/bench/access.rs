@@ -49,7 +49,7 @@ pub(crate) fn enforce_and_log_in(
         run("role", &["grant", "app", &format!("public:{}:{kind}/*", http::GROUP), action])?;
     }
     run("role", &["bind", "app", "bench"])?;
-    run("auth", &["enforce", "--anyway"])?;
+    run("auth", &["enforce", "--force"])?;
     let form = format!("username=bench&password={PASSWORD}");
     let request = http::post(address, "/nacos/v1/auth/users/login", "", &form);
     let (status, text) = exchange(address, &request, Duration::from_secs(5))?;

@@ -113,7 +113,7 @@ fn run_trials(
         let mut trial = Trial { enforced: 0.0, off: 0.0, anonymous: 0.0 };
         let mut windows = [
             (&mut trial.off, &["off"][..], token),
-            (&mut trial.enforced, &["enforce", "--anyway"], token),
+            (&mut trial.enforced, &["enforce", "--force"], token),
             (&mut trial.anonymous, &["off"], ""),
         ];
         // Rotate the order so that each window takes each position equally often.

@@ -280,9 +280,7 @@ async fn probe_gate_rolls_back_unhealthy_spring_boot_application() {
     let report = quorate(&["doctor", "-s", &server]).await.stdout;
     assert!(report.contains("[rollout_unrecovered]"), "{report}");
     let revision = rollout["redelivery"]["revision"].to_string();
-    quorate(&["config", "rollback", "--redeliver", &revision, "-s", &server])
-        .await
-        .expect_success();
+    quorate(&["config", "revert", "--redeliver", &revision, "-s", &server]).await.expect_success();
     wait_until_healthy(node, &apps, "hello 3").await;
     wait_for_recovery(node, 2, &json!([])).await;
     println!("spring: recovered after a redelivery: ok");

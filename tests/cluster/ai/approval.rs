@@ -91,7 +91,7 @@ async fn every_write_can_be_requested_and_approved() {
             format!("/nacos/v1/ns/instance/list?serviceName=mcp-endpoints@@notes::{version}");
         wait_until_eq(expected, || async { registry.get(&path).await.contains("127.0.0.1") }).await;
     }
-    registry.run(&author, "rollout revert 8").await.expect_success();
+    registry.run(&author, "config revert --rollout-id 8").await.expect_success();
     registry.run(&author, "agent-card get notes").await.expect_success();
 }
 

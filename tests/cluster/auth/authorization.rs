@@ -341,7 +341,7 @@ async fn observe_mode_records_denials_before_enforcement() {
     let path = format!("{}&content=x", config_path("prod", "app.yml"));
     let user_agent = [("User-Agent", "orders/1.0")];
     assert_eq!(client.post_with(&path, &user_agent).await.unwrap().text(), "true");
-    let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
+    let denials = admin_ok(&cluster, &["auth", "denials"]).await;
     for part in ["prod:orders", "127.0.0.1", "orders/1.0"] {
         assert!(denials.contains(part), "{part}: {denials}");
     }
@@ -351,10 +351,10 @@ async fn observe_mode_records_denials_before_enforcement() {
     let mut grpc = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let key = json!({"dataId": "a", "group": "payments", "tenant": "prod"});
     assert_eq!(grpc.request("ConfigQueryRequest", &key).await.unwrap().error_code(), 300);
-    let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
+    let denials = admin_ok(&cluster, &["auth", "denials"]).await;
     let (_, row) = denials.split_once("prod:payments:config/a").unwrap();
     assert!(row.split_whitespace().take(2).eq(["r", "1"]), "expected one denial: {denials}");
-    admin_ok(&cluster, &["auth", "enforce", "--anyway"]).await;
+    admin_ok(&cluster, &["auth", "enforce", "--force"]).await;
     assert_eq!(client.call("POST", &path).await.unwrap().status, 403);
     assert_eq!(client.metric("quorate_auth_enabled").await.unwrap(), 1.0);
     admin_ok(&cluster, &["role", "grant", "anonymous", "prod:*:*", "r"]).await;

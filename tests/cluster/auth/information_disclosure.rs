@@ -78,7 +78,7 @@ async fn secret_sent_as_user_name_is_not_recorded() {
         client.get_with(&config_path("dev", "a"), &basic).await.unwrap();
     }
     let audit = admin_ok(cluster, &["audit", "--json"]).await;
-    let denials = admin_ok(cluster, &["auth", "refusals"]).await;
+    let denials = admin_ok(cluster, &["auth", "denials"]).await;
     for text in [&audit, &denials, &cluster.nodes()[0].log()] {
         let leaks: Vec<_> =
             text.lines().filter(|line| secrets.iter().any(|it| line.contains(it))).collect();

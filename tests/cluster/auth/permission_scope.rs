@@ -169,7 +169,7 @@ async fn denials_record_peer_address() {
     let path = config_path("dev", "a");
     let response = auth_cluster.cluster.client(0).get_with(&path, &forged).await.unwrap();
     assert_eq!(response.status, 403);
-    let denials = admin_ok(&auth_cluster.cluster, &["auth", "refusals"]).await;
+    let denials = admin_ok(&auth_cluster.cluster, &["auth", "denials"]).await;
     assert!(denials.contains("127.") && !denials.contains("203.0.113.9"), "{denials}");
 }
 
@@ -197,7 +197,7 @@ async fn instances_survive_enabling_enforcement() {
         auth_cluster.request_as("nacos", "GET", list).await.1.contains("127.0.0.1")
     };
     let mut client = register().await;
-    admin_ok(cluster, &["auth", "enforce", "--anyway"]).await;
+    admin_ok(cluster, &["auth", "enforce", "--force"]).await;
     let closed = async { while let Ok(Some(_)) = client.next().await {} };
     within("the end of the connection", READY_TIMEOUT, closed).await;
     assert!(is_listed().await, "the instance must stay listed while the client reconnects");

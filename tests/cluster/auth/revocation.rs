@@ -56,7 +56,7 @@ async fn anonymous_role_stays_removed_after_mode_change() {
     assert_eq!(metrics().await, 200);
     admin_ok(&auth_cluster.cluster, &["role", "remove", "anonymous"]).await;
     assert_eq!(metrics().await, 403);
-    for mode in [&["auth", "observe"][..], &["auth", "enforce", "--anyway"]] {
+    for mode in [&["auth", "observe"][..], &["auth", "enforce", "--force"]] {
         admin_ok(&auth_cluster.cluster, mode).await;
     }
     assert_eq!(metrics().await, 403);
@@ -100,7 +100,7 @@ async fn denials_survive_restart_and_are_counted_per_client() {
     cluster.node(0).stop().await;
     cluster.node(0).start();
     cluster.wait_ready().await;
-    let denials = admin_ok(&cluster, &["auth", "refusals", "--json"]).await;
+    let denials = admin_ok(&cluster, &["auth", "denials", "--json"]).await;
     let denials: serde_json::Value = serde_json::from_str(&denials).unwrap();
     let rows = denials["refusals"].as_array().unwrap();
     let mut counts: Vec<_> =
@@ -119,7 +119,7 @@ async fn denials_survive_restart_and_are_counted_per_client() {
     let agent = [("User-Agent", "lists/1")];
     assert_eq!(cluster.client(0).get_with(list, &agent).await.unwrap().status, 200);
     wait_until("a denial for the filtered list", READY_TIMEOUT, async || {
-        let denials = admin_ok(&cluster, &["auth", "refusals"]).await;
+        let denials = admin_ok(&cluster, &["auth", "denials"]).await;
         denials
             .lines()
             .any(|line| line.contains("lists/1") && line.contains("prod:orders"))

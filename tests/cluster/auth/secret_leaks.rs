@@ -218,7 +218,7 @@ async fn operator_outputs(auth_cluster: &AuthCluster) -> Vec<(String, String)> {
     let mut outputs = Vec::new();
     for args in [
         &["audit", "--json"][..],
-        &["auth", "refusals"],
+        &["auth", "denials"],
         &["auth", "status"],
         &["user", "--json", "list"],
         &["role", "--json", "list"],

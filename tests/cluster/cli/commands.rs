@@ -82,7 +82,7 @@ async fn config_commands_publish_edit_and_roll_back() {
     assert!(!differing.success && differing.stdout.contains("-b: 4\n+b: 2\n"), "{differing:?}");
     assert!(cli.run("config search B:").await.contains("app.yaml:2:"));
     assert_eq!(cli.run("config history app.yaml").await.lines().count(), 3);
-    cli.run("config rollback app.yaml").await;
+    cli.run("config revert app.yaml").await;
     assert_eq!(cli.run("config get app.yaml").await, "a: 1\nb: 2\n");
     cli.run("config rm app.yaml").await;
     let absent = cli.run_with("config get app.yaml", &[], "").await.expect_failure();
@@ -159,7 +159,7 @@ async fn config_history_shows_and_restores_versions() {
     assert_eq!(last.code, Some(1));
     assert!(last.stdout.contains("-{\"a\": 1}") && last.stdout.contains("+{\"a\": 2"), "{last:?}");
 
-    let output = cli.run("config rollback a.json").await;
+    let output = cli.run("config revert a.json").await;
     assert!(output.contains("reverted the last change to public/DEFAULT_GROUP/a.json"), "{output}");
     let same = cli.run(&format!("config diff a.json --revision {first}")).await;
     assert_eq!(same, "");

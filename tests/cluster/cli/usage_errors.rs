@@ -11,11 +11,19 @@ const INVALID_LINES: &[(&str, &str)] = &[
     // clap detects these errors.
     ("config get", "required arguments were not provided"),
     ("config list --group a/b", "a group cannot contain"),
-    ("config rollback --id 1 --to-revision 1", "cannot be used with"),
+    ("config revert --id 1 --to-revision 1", "cannot be used with"),
     ("config gray start a --ips host", "invalid IP address"),
     ("service weight orders heavy 127.0.0.1:1", "invalid value 'heavy'"),
     ("user add ci --generate --password-stdin", "cannot be used with"),
     ("migrate follow", "required arguments were not provided"),
+    // A name that resembles a command or a flag does not run it.
+    ("config rollback a", "run `quorate config revert`"),
+    ("rollout revert 1", "run `quorate config revert --rollout-id ID`"),
+    ("auth refusals", "unrecognized subcommand"),
+    ("auth enforce --anyway", "unexpected argument"),
+    ("cluster join 127.0.0.1:1 --give-up-data", "unexpected argument"),
+    ("gray get a --context-path /nacos", "unexpected argument"),
+    ("mcp delete a --rollout", "unexpected argument"),
     // The common flags are checked before a command runs.
     ("config publish a --json -o table", "--json cannot be used with"),
     ("user add ci --json -o table", "--json cannot be used with"),

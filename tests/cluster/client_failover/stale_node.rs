@@ -249,7 +249,7 @@ async fn stale_node_sends_clients_with_unknown_tokens_to_other_nodes() {
     let [_, stale, _] = roles(&cluster).await;
     let auth = AuthCluster::from_cluster(cluster, home).await;
     let cluster = &auth.cluster;
-    admin_ok(cluster, &["auth", "enforce", "--anyway"]).await;
+    admin_ok(cluster, &["auth", "enforce", "--force"]).await;
     let statuses = async || {
         let client = cluster.client(stale);
         let poll = "/nacos/v1/cs/configs/listener?accessToken=unknown";

@@ -99,7 +99,7 @@ async fn dry_run_names_readers_without_listener_and_other_definitions() {
     expect_notes(&auth, &format!("config listeners {SHARED}"), &[]).await;
     assert_eq!(notes(&auth, &set).await, [""; 0], "a script that does not wait gets no notes");
     // The rollback restores the content that payments still has.
-    expect_notes(&auth, &format!("config rollback {SHARED} --dry-run"), &[&defined]).await;
+    expect_notes(&auth, &format!("config revert {SHARED} --dry-run"), &[&defined]).await;
 
     let mut more = Vec::new();
     for host in 10..15 {

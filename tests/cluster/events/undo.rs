@@ -117,7 +117,7 @@ async fn undo_restores_exact_bytes_and_offers_only_harmless_redelivery() {
             operator.as_dev(&format!("config publish dev/g/{name}"), content).await;
         }
         app.listen(name).await;
-        text = operator.as_dev(&format!("config rollback dev/g/{name}"), "").await;
+        text = operator.as_dev(&format!("config revert dev/g/{name}"), "").await;
         assert_eq!(app.listen(name).await, content);
         assert_contains(&text, &["may need a restart: 127.0.9.1."]);
         assert_eq!(text.contains(REDELIVER), name == "web.yaml", "{text}");
@@ -132,7 +132,7 @@ async fn undo_restores_exact_bytes_and_offers_only_harmless_redelivery() {
     assert_eq!(app.listen("web.yaml").await, "a: 1\n");
 
     operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 3").await;
-    let text = operator.as_dev("rollout revert 1", "").await;
+    let text = operator.as_dev("config revert --rollout-id 1", "").await;
     assert_contains(&text, &["may need a restart: 127.0.9.1."]);
     let again = "config publish dev/g/web.yaml --rollout standard --dry-run";
     assert_contains(&operator.as_dev(again, "a: 3").await, &["rollout 1 had the same content"]);
@@ -155,7 +155,7 @@ async fn redelivery_is_advised_only_while_client_listens() {
     let operator = Operator::start().await;
     operator.as_dev("config publish dev/g/web.yaml", "a: 1").await;
     operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 2").await;
-    let reverted = operator.as_dev("rollout revert 1", "").await;
+    let reverted = operator.as_dev("config revert --rollout-id 1", "").await;
     assert!(
         reverted.starts_with("rollout 1 reverted: ") && !reverted.contains(REDELIVER),
         "{reverted}"
@@ -186,7 +186,7 @@ async fn redelivery_is_advised_while_http_client_is_between_polls() {
     operator.as_dev("config publish dev/g/web.yaml", "a: 1").await;
     operator.as_dev("config publish dev/g/web.yaml --rollout none --wait", "a: 2").await;
     poll("a: 2").await;
-    assert_contains(&operator.as_dev("rollout revert 1", "").await, &[REDELIVER]);
+    assert_contains(&operator.as_dev("config revert --rollout-id 1", "").await, &[REDELIVER]);
 
     // The client has fetched the restored content, and the node does not hold its next poll yet.
     poll("a: 1").await;

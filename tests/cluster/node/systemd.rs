@@ -30,7 +30,7 @@ async fn join_does_not_notify_stopping() {
     joining.start_all();
     notifications_until(&socket, "READY=1").await;
 
-    cluster_command(joining.client(0), &["join", &target.nodes()[0].peer(), "--give-up-data"])
+    cluster_command(joining.client(0), &["join", &target.nodes()[0].peer(), "--discard-data"])
         .await
         .expect_success();
     let lines = notifications_until(&socket, "READY=1").await;

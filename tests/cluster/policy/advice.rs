@@ -89,7 +89,10 @@ async fn printed_undo_reverts_creations_of_staged_rollout_too() {
             assert!(!error.contains("older") && !error.contains("approval"), "{error}");
         }
     }
-    assert_contains(&run(&author, "rollout revert 1", 1).await, "`quorate rollout abort 1");
+    assert_contains(
+        &run(&author, "config revert --rollout-id 1", 1).await,
+        "`quorate rollout abort 1",
+    );
 
     ok(&admin.act(1, "promote").await);
     let preview = run(&author, &format!("{undo} --dry-run"), 0).await;

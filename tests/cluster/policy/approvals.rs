@@ -200,7 +200,7 @@ async fn check_policy_changes(auth: &AuthCluster, users: &Users) {
     admin_ok(&auth.cluster, &["auth", "observe"]).await;
     let unverified = users.reviewers[0].act(id, "approve").await;
     assert!(body(&unverified)["error"].to_string().contains("enforce"), "{unverified:?}");
-    admin_ok(&auth.cluster, &["auth", "enforce", "--anyway"]).await;
+    admin_ok(&auth.cluster, &["auth", "enforce", "--force"]).await;
     assert_eq!(admin.rollout(id).await["state"], "pending");
     ok(&users.reviewers[0].act(id, "approve").await);
     admin.wait_for_state(id, "completed").await;

@@ -122,7 +122,7 @@ async fn check_emergency(admin: &Caller, writer: &Caller) {
     admin.cli(&dry_run, "fixed").await.expect_success();
     admin.cli(&[&publish[..], &["--emergency", "INC-1"]].concat(), "fixed").await.expect_success();
     assert_eq!(admin.read(GROUP, "app").await.as_deref(), Some("fixed"));
-    admin.cli(&["config", "rollback", "G/app", "--emergency", "INC-2"], "").await.expect_success();
+    admin.cli(&["config", "revert", "G/app", "--emergency", "INC-2"], "").await.expect_success();
     assert_eq!(admin.read(GROUP, "app").await.as_deref(), Some("old"));
     admin
         .cli(&["config", "gray", "stop", "G/app", "--emergency", "INC-3"], "")

@@ -96,7 +96,7 @@ async fn check_dry_run(targets: &Targets) {
 /// Checks that the CLI reports the policy's reason, and that a migration copies the other configs.
 async fn check_commands(cluster: &Cluster, targets: &Targets) {
     let caller = &targets.protected;
-    let rollback = caller.cli(&["config", "rollback", "G/app"], "").await.expect_failure();
+    let rollback = caller.cli(&["config", "revert", "G/app"], "").await.expect_failure();
     assert!(rollback.contains("need 1 approval"), "{rollback}");
     let delete = caller.cli(&["namespace", "delete", "protected", "--force"], "").await;
     assert!(delete.expect_failure().contains("has a policy"));

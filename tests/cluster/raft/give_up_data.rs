@@ -1,4 +1,4 @@
-//! `quorate cluster join --give-up-data` with the operator's files and mounts in the data directory.
+//! `quorate cluster join --discard-data` with the operator's files and mounts in the data directory.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ async fn join_and_restart(leaving: &mut Cluster, target: &Cluster) {
     target.client(0).publish(&key, "target").await.acknowledged();
     leaving.client(0).publish(&key, "given up").await.acknowledged();
     let address = target.nodes()[0].peer();
-    cluster_command(leaving.client(0), &["join", &address, "--give-up-data"])
+    cluster_command(leaving.client(0), &["join", &address, "--discard-data"])
         .await
         .expect_success();
     let target_id = target.client(0).state().await.unwrap().cluster_id;

@@ -21,7 +21,7 @@ async fn start_second(first: &Cluster, options: &Options) -> Cluster {
 async fn add_and_join_errors(node: &Cluster, address: &str) -> [String; 2] {
     [
         cluster_command(node.client(0), &["add", address, "--learner"]).await.expect_failure(),
-        cluster_command(node.client(0), &["join", address, "--give-up-data"])
+        cluster_command(node.client(0), &["join", address, "--discard-data"])
             .await
             .expect_failure(),
     ]

@@ -64,7 +64,10 @@ async fn cli_stages_follows_and_controls_rollouts() {
         &run("rollout show 2").await.expect_success(),
         &["update public/G/app.yaml", "-v1", "+v2"],
     );
-    assert_contains(&run("rollout revert 2").await.expect_success(), &["rollout 2 reverted: "]);
+    assert_contains(
+        &run("config revert --rollout-id 2").await.expect_success(),
+        &["rollout 2 reverted: "],
+    );
 
     let applied = run("apply -g G -f @/app.yaml --rollout --json").await.expect_success();
     assert_eq!(serde_json::from_str::<Value>(&applied).unwrap()["id"], 3);

@@ -36,7 +36,7 @@ async fn cli_masks_secrets_unless_revealed() {
         format!("config diff dev/g/app.yaml -f {file}"),
         format!("config publish dev/g/app.yaml -f {file} --dry-run"),
         format!("apply -f {file} -n dev -g g --dry-run"),
-        "config rollback dev/g/app.yaml --dry-run".to_owned(),
+        "config revert dev/g/app.yaml --dry-run".to_owned(),
         "config gray promote dev/g/app.yaml --tag t --dry-run".to_owned(),
         format!("config restore -n dev --to {old} --prune --dry-run"),
     ];

@@ -58,7 +58,7 @@ async fn tag_release_is_never_confused_with_other_versions() {
     assert_eq!(cli.ok("config get a").await, "regular");
 
     cli.fails("config gray get a --tag green", "not found").await;
-    assert_eq!(cli.ok("config gray get a --tag blue --context-path /other").await, "blue");
+    assert_eq!(cli.ok("config gray get a --tag blue").await, "blue");
     cli.ok("config gray promote a --tag blue").await;
     assert_eq!(cli.ok("config get a").await, "blue");
     assert_eq!(cli.json("config gray list a").await, json!([]));
@@ -111,7 +111,7 @@ async fn promote_proceeds_if_no_content_is_lost() {
         ("undone", &[("", "other"), ("", "base")]),
         ("same", &[("", "gray")]),
     ] {
-        // An earlier release with the same name does not count.
+        // A stopped gray release with the same name does not count.
         let start = format!("config gray start {name} --tag t");
         cli.run(&start, "earlier").await.expect_success();
         cli.publish(name, "base").await;

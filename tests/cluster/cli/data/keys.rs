@@ -175,7 +175,7 @@ async fn type_text_skips_strict_check_only_once() {
     }
     Cli::check(&cli.run("config publish G/a.yaml", "country: NO").await, 0, "booleans");
     assert_eq!(cli.json("config get G/a.yaml").await["type"], "text");
-    cli.ok("config rollback G/a.yaml").await;
+    cli.ok("config revert G/a.yaml").await;
 }
 
 #[tokio::test]

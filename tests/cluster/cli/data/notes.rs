@@ -19,7 +19,7 @@ async fn note_is_recorded_by_every_command_that_changes_configs() {
     cli.save("b.properties", "b=2");
     cli.ok("config create a ~/a --note create").await;
     cli.publish("a --note publish", "2").await;
-    cli.ok("config rollback a --note rollback").await;
+    cli.ok("config revert a --note rollback").await;
     cli.save("a", "3");
     cli.ok("apply -f ~/a --note apply").await;
     cli.ok("config import ~/b.properties --note import").await;

@@ -1,4 +1,4 @@
-//! Tests of `quorate config rollback`.
+//! Tests of `quorate config revert`.
 
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -23,10 +23,10 @@ async fn rollback_changes_nothing_outside_namespace_and_group() {
     let cli = Cli::new(&cluster);
     let revision = apply(&cli, &["qa/G/a", "qa/G/b"], "new").await;
     let id = cli.json("config history qa/G/a").await[0]["id"].take();
-    let line = format!("config rollback --revision {revision}");
+    let line = format!("config revert --revision {revision}");
     cli.fails(&format!("{line} -n prod"), r#"changed nothing in namespace "prod""#).await;
     cli.fails(&format!("{line} -n qa -g H"), r#"namespace "qa", group "H""#).await;
-    cli.fails(&format!("config rollback --id {id} -n prod --force"), "such as qa/G/a").await;
+    cli.fails(&format!("config revert --id {id} -n prod --force"), "such as qa/G/a").await;
     let plan = cli.ok(&format!("{line} --dry-run")).await;
     assert_eq!(plan, "delete  qa/G/a\ndelete  qa/G/b\ndry run: 2 configurations would change\n");
     assert_eq!(cli.json("config list -n qa").await.as_array().unwrap().len(), 2);
@@ -35,8 +35,8 @@ async fn rollback_changes_nothing_outside_namespace_and_group() {
     assert!(result["changes"] == 2 && result["revision"].as_u64() > Some(revision), "{result}");
     assert_eq!(result["plan"][1]["name"], "qa/G/b");
     assert_eq!(cli.json("config list").await, json!([]));
-    cli.fails("config rollback --revision 9999", "not in the history").await;
-    cli.fails("config rollback --id 9999 --dry-run", "not in the history").await;
+    cli.fails("config revert --revision 9999", "not in the history").await;
+    cli.fails("config revert --id 9999 --dry-run", "not in the history").await;
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn rollback_reverts_selected_part_of_revision_with_metadata() {
     let response = cluster.client(0).post_json("/quorate/v1/changes", &changes.to_string()).await;
     let revision = response.unwrap().revision();
 
-    let out = cli.ok(&format!("config rollback --revision {revision} -n prod")).await;
+    let out = cli.ok(&format!("config revert --revision {revision} -n prod")).await;
     for line in ["restore   prod/G/updated", "recreate  prod/G/deleted", "skipping 1 configuration"]
     {
         assert!(out.contains(line), "{out}");
@@ -82,10 +82,10 @@ async fn rollback_overwrites_later_change_only_with_force() {
     let revision = apply(&cli, &["qa/G/a", "prod/G/a"], "second").await;
     cli.publish("qa/G/a", "third").await;
     for flags in ["--yes", "--dry-run", "-n qa"] {
-        let line = format!("config rollback --revision {revision} {flags}");
+        let line = format!("config revert --revision {revision} {flags}");
         cli.fails(&line, "qa/G/a changed afterward. Use --force").await;
     }
-    let out = cli.ok(&format!("config rollback --revision {revision} --force")).await;
+    let out = cli.ok(&format!("config revert --revision {revision} --force")).await;
     assert_eq!(out.matches("overwrites a later change").count(), 1, "{out}");
     assert_eq!(cli.ok("config get qa/G/a").await, "first");
 }
@@ -102,17 +102,17 @@ async fn to_revision_restores_what_get_prints() {
     let deleted = cli.json("config rm a").await["revision"].as_u64().unwrap();
     for (revision, content) in [(third, "3\n"), (first, "1\n"), (between, "2\n")] {
         assert_eq!(cli.ok(&format!("config get a --revision {revision}")).await, content);
-        cli.ok(&format!("config rollback a --to-revision {revision}")).await;
+        cli.ok(&format!("config revert a --to-revision {revision}")).await;
         assert_eq!(cli.ok("config get a").await, content);
     }
-    let plan = cli.ok(&format!("config rollback a --to-revision {first} --dry-run")).await;
+    let plan = cli.ok(&format!("config revert a --to-revision {first} --dry-run")).await;
     assert!(plan.contains("-2\n+1\n"), "{plan}");
-    assert_eq!(cli.json(&format!("config rollback a --to-revision {second}")).await["changes"], 0);
+    assert_eq!(cli.json(&format!("config revert a --to-revision {second}")).await["changes"], 0);
     for revision in [before, deleted] {
-        cli.fails(&format!("config rollback a --to-revision {revision}"), "did not exist").await;
+        cli.fails(&format!("config revert a --to-revision {revision}"), "did not exist").await;
     }
-    Cli::check(&cli.run("config rollback a --revision 1", "").await, 2, "NAME --to-revision N");
-    assert_eq!(cli.run("config rollback --id 1 --to-revision 1", "").await.code, Some(2));
+    Cli::check(&cli.run("config revert a --revision 1", "").await, 2, "NAME --to-revision N");
+    assert_eq!(cli.run("config revert --id 1 --to-revision 1", "").await.code, Some(2));
 }
 
 /// Forwards connections to a node, and publishes `concurrent` to `key` just before each rollback.
@@ -150,7 +150,7 @@ async fn to_revision_keeps_concurrent_change_unless_forced() {
     let mut proxy = JoinSet::new();
     proxy.spawn(publish_before_rollback(listener, client.clone(), key.clone()));
 
-    let line = format!("config rollback G/a --to-revision {first}");
+    let line = format!("config revert G/a --to-revision {first}");
     cli.fails(&line, "changed afterward").await;
     assert_eq!(client.read(&key).await.as_deref(), Some("concurrent"));
     client.remove(&key).await.acknowledged();
@@ -171,7 +171,7 @@ async fn rollback_never_shows_incomplete_plan() {
     let (admin, dev) =
         (Cli::logged_in(&auth_cluster, "nacos"), Cli::logged_in(&auth_cluster, "dev"));
     let revision = apply(&admin, &["dev/G/x", "prod/G/x"], "new").await;
-    let line = format!("config rollback --revision {revision}");
+    let line = format!("config revert --revision {revision}");
     dev.fails(&format!("{line} --dry-run"), "cannot list all changes").await;
     dev.fails(&format!("{line} -n dev"), "cannot list all changes").await;
     Cli::check(&dev.run(&line, "").await, 0, "configurations that you cannot read");
@@ -186,12 +186,11 @@ async fn rollback_on_terminal_does_only_what_was_confirmed() {
     let cli = Cli::new(&cluster);
     let first = cli.publish("a", "1").await;
     cli.publish("a", "2").await;
-    let (success, output) =
-        on_terminal("config rollback a", &cli.variables(), async {}, "\n").await;
+    let (success, output) = on_terminal("config revert a", &cli.variables(), async {}, "\n").await;
     assert!(!success && output.contains("restore  public/DEFAULT_GROUP/a"), "{output}");
     assert_eq!(cli.ok("config get a").await, "2");
 
-    let line = format!("config rollback a --to-revision {first}");
+    let line = format!("config revert a --to-revision {first}");
     let (success, output) =
         on_terminal(&line, &cli.variables(), cli.publish("a", "3"), "y\n").await;
     assert!(!success && output.contains("changed while waiting for confirmation"), "{output}");
@@ -201,7 +200,7 @@ async fn rollback_on_terminal_does_only_what_was_confirmed() {
     assert!(success && output.contains("[y/N]"), "{output}");
     assert_eq!(cli.ok("config get a").await, "1");
     let (success, output) =
-        on_terminal("config rollback a --yes", &cli.variables(), async {}, "n\n").await;
+        on_terminal("config revert a --yes", &cli.variables(), async {}, "n\n").await;
     assert!(success && !output.contains("[y/N]"), "{output}");
     assert_eq!(cli.ok("config get a").await, "3");
 }
@@ -222,7 +221,7 @@ async fn version_at_revision_distinguishes_trimmed_from_absent() {
         client.publish(&recreated, &number.to_string()).await.acknowledged();
         assert_eq!(client.call("POST", &format!("{gray}{number}")).await.unwrap().text(), "true");
     }
-    for command in ["get G/recreated --revision", "rollback G/recreated --to-revision"] {
+    for command in ["get G/recreated --revision", "revert G/recreated --to-revision"] {
         cli.fails(&format!("config {command} {first}"), "part of its history was trimmed").await;
     }
     assert_eq!(cli.ok(&format!("config get G/quiet --revision {quiet_at}")).await, "quiet");

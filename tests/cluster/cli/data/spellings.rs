@@ -1,4 +1,4 @@
-//! Current and released spellings of commands and times have the same effect.
+//! The spellings of commands and times have the same effect.
 
 use serde_json::Value;
 
@@ -6,10 +6,10 @@ use super::Cli;
 use crate::harness::{Cluster, Key, quorate_with};
 
 #[tokio::test]
-async fn revert_and_rollback_keep_released_meanings() {
+async fn revert_and_undo_have_the_same_effect() {
     let cluster = Cluster::start(1).await;
     let (cli, client) = (Cli::new(&cluster), cluster.client(0));
-    for verb in ["revert", "rollback", "undo"] {
+    for verb in ["revert", "undo"] {
         let key = Key::new(verb);
         client.publish(&key, "1").await.acknowledged();
         let second = client.publish(&key, "2").await.acknowledged();
@@ -24,8 +24,6 @@ async fn revert_and_rollback_keep_released_meanings() {
             let printed = cli.run(&line, "").await;
             assert_eq!(printed.code, Some(code), "{line}: {printed:#?}");
             assert_eq!(client.read(&key).await.as_deref(), Some(content), "{line}");
-            let is_misleading = line.starts_with("config rollback --revision");
-            assert_eq!(printed.stderr.contains("warning: this undoes"), is_misleading, "{line}");
         }
     }
 }

@@ -141,10 +141,6 @@ impl ApiCommand for ConfigCommand {
                 (name, _) => history::list::changes(ctx, name, removed, limit.rows).await?,
             },
             Self::Revert(args) => return args.perform(ctx).await,
-            Self::Rollback(args) => {
-                args.warn_if_revert();
-                return args.perform(ctx).await;
-            }
             Self::Restore(args) => return args.perform(ctx).await,
             Self::Gray(args) => return args.command.perform(ctx).await,
             Self::Search { text, limit } => search::search(ctx, &text, limit.rows).await?,
@@ -163,7 +159,7 @@ impl ApiCommand for ConfigCommand {
         match self {
             Self::Publish(args) | Self::Create(args) | Self::Set { args, .. } => Some(&args.note),
             Self::Delete { note, .. } | Self::Edit { note, .. } => Some(note),
-            Self::Revert(args) | Self::Rollback(args) => Some(&args.note),
+            Self::Revert(args) => Some(&args.note),
             Self::Replace(args) => Some(&args.note),
             Self::Restore(args) => Some(&args.note),
             Self::Promote(args) => Some(&args.common.note),

@@ -192,7 +192,7 @@ fn restore_args(command: &RootCommand) -> Option<&RestoreArgs> {
 }
 
 #[test]
-fn released_spellings_parse_like_current_ones() {
+fn restore_spellings_parse_alike() {
     // A restore has several spellings of the same arguments, so compare their effect.
     let parsed = |line: &str| {
         let command = parse_line(line);
@@ -200,10 +200,7 @@ fn released_spellings_parse_like_current_ones() {
         let RestoreArgs { data_dir, bump_revision, key_file, output, .. } = args;
         format!("{:?}", (args.backup(), data_dir, bump_revision, key_file, output))
     };
-    for (released, current) in [
-        ("auth refusals", "auth denials"),
-        ("auth enforce --anyway", "auth enforce --force"),
-        ("cluster join a:1 --give-up-data", "cluster join a:1 --discard-data"),
+    for (other, usual) in [
         ("restore f --data-dir d", "backup restore f --data-dir d"),
         ("snapshot restore --from f --data-dir d", "backup --data-dir d restore f"),
         (
@@ -213,7 +210,7 @@ fn released_spellings_parse_like_current_ones() {
         ("serve --ldap-ask-every 1m", "serve --ldap-revalidate-interval 1m"),
         ("serve --issuer-ask-every 1m", "serve --issuer-revalidate-interval 1m"),
     ] {
-        assert_eq!(parsed(released), parsed(current));
+        assert_eq!(parsed(other), parsed(usual));
     }
     let words = ["backup", "restore", "f", "--data-dir", "d", "--server", "127.0.0.1:1"];
     assert_eq!(parse_words(&words).unwrap_err().kind(), ErrorKind::UnknownArgument);

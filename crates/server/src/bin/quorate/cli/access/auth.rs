@@ -24,11 +24,10 @@ pub(in crate::cli) enum AuthCommand {
     #[command(visible_alias = "enable", alias = "on")]
     Enforce {
         /// Enforce even if clients may be locked out
-        #[arg(long, alias = "anyway")]
+        #[arg(long)]
         force: bool,
     },
     /// List the requests that were denied, or would be in enforce mode
-    #[command(alias = "refusals")]
     Denials,
     /// Rotate the token signing key; existing tokens stay valid
     RotateKeys,

@@ -128,7 +128,7 @@ async fn update(
         version,
         action,
         tool,
-        request_approval: write.requests_approval(),
+        request_approval: write.request_approval,
         note: write.note,
         emergency: write.emergency,
     };

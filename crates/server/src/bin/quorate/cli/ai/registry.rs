@@ -29,26 +29,18 @@ pub(crate) struct RegistryWriteFlags {
     pub(in crate::cli) note: Option<String>,
     /// Submit the change as one rollout, for a namespace whose policy requires approval
     #[arg(long, conflicts_with = "emergency")]
-    request_approval: bool,
-    /// Same as --request-approval, in the spelling of `quorate config publish`
-    #[arg(long, hide = true, num_args = 0..=1, conflicts_with = "emergency")]
-    #[arg(value_parser = ["none"], default_missing_value = "none")]
-    rollout: Option<String>,
+    pub(in crate::cli) request_approval: bool,
     /// Bypass the namespace's policy for this reason; needs the administer permission, and is audited
     #[arg(long, value_name = "REASON")]
     pub(in crate::cli) emergency: Option<String>,
 }
 
 impl RegistryWriteFlags {
-    pub(in crate::cli) const fn requests_approval(&self) -> bool {
-        self.request_approval || self.rollout.is_some()
-    }
-
     /// Returns the flags as form parameters, each ending in `&`.
     pub(in crate::cli) fn parameters(&self) -> String {
         [
             parameter("note", self.note.clone()),
-            parameter("requestApproval", self.requests_approval().then(|| "true".to_owned())),
+            parameter("requestApproval", self.request_approval.then(|| "true".to_owned())),
             parameter("emergency", self.emergency.clone()),
         ]
         .concat()

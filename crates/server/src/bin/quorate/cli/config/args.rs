@@ -132,16 +132,6 @@ pub(in crate::cli) enum ConfigCommand {
             72 hours."
     )]
     Revert(RollbackArgs),
-    /// Same as `config revert`
-    #[command(
-        hide = true,
-        override_usage = "\
-            quorate config rollback [OPTIONS] NAME                  (the previous version)\n       \
-            quorate config rollback [OPTIONS] NAME --to-revision N  (the version at N)\n       \
-            quorate config rollback [OPTIONS] --id ID --force       (the version in a history entry)",
-        mut_arg("revision", |flag| flag.hide(true))
-    )]
-    Rollback(RollbackArgs),
     /// Restore the configurations of a namespace to an earlier time or revision
     Restore(Box<ConfigRestoreArgs>),
     /// Manage gray (canary) releases

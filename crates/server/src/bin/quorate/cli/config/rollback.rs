@@ -1,4 +1,4 @@
-//! `quorate config revert`, and its hidden twin `rollback`: plans the undo and reports its result.
+//! `quorate config revert`: plans the undo and reports its result.
 
 pub(super) mod args;
 mod plan;
@@ -104,16 +104,6 @@ impl ChangePlan for RedeliveryPlan {
 }
 
 impl RollbackArgs {
-    /// Warns that `config rollback --revision N` does not return to revision N.
-    pub(in crate::cli) fn warn_if_revert(&self) {
-        if let RollbackSelector::Revision(revision) = self.target() {
-            print_error(&format!(
-                "warning: this undoes revision {revision}, like `config revert --revision \
-                 {revision}`. To return to it, use `config revert NAME --to-revision {revision}`"
-            ));
-        }
-    }
-
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         if let Some(revision) = self.redeliver {
             return self.redeliver(ctx, revision).await;

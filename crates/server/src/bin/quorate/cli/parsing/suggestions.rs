@@ -7,9 +7,9 @@ use clap::error::{ContextKind, ContextValue};
 
 /// The commands and flags that remove, interrupt or override something. A name is never suggested
 /// if one of its hyphen-separated words is listed.
-const DESTRUCTIVE: &str = "abort anyway cancel del delete deregister disable discard drain \
-    emergency finish force freeze give join keep off overwrite pause promote prune recover reject \
-    remove replace restore revert revoke rm rollback rotate skip stop unbind undo unregister yes";
+const DESTRUCTIVE: &str = "abort cancel del delete deregister disable discard drain emergency \
+    finish force freeze join keep off overwrite pause promote prune recover reject remove replace \
+    restore revert revoke rm rotate skip stop unbind undo unregister yes";
 
 /// Returns the right command for a common wrong guess.
 fn advice(command: &str, unknown: &str) -> Option<&'static str> {
@@ -17,6 +17,13 @@ fn advice(command: &str, unknown: &str) -> Option<&'static str> {
         ("rollout" | "rollouts", "start" | "create" | "add" | "new" | "begin") => {
             "to start a rollout, run `quorate config publish NAME FILE --rollout [STRATEGY]`, or \
              `quorate apply -f DIRECTORY --rollout [STRATEGY]`"
+        }
+        ("rollout" | "rollouts", "revert" | "undo" | "rollback") => {
+            "to undo a completed rollout, run `quorate config revert --rollout-id ID`; to roll back \
+             an open one, run `quorate rollout abort ID`"
+        }
+        ("config" | "configs", "rollback") => {
+            "to undo a change or return to an earlier version, run `quorate config revert`"
         }
         ("serve", "--port" | "-p" | "--listen" | "--bind" | "--host") => {
             "to set the address and port, pass `--http-listen 127.0.0.1:8848`"

@@ -58,7 +58,6 @@ impl ApiCommand for RolloutCommand {
             Self::Pause(target) => (RolloutAction::Pause, target),
             Self::Resume(target) => (RolloutAction::Resume, target),
             Self::Abort(target) => (RolloutAction::Abort, target),
-            Self::Revert(target) => (RolloutAction::Revert, target),
             Self::Promote(target) => (RolloutAction::Promote, target),
         };
         let RolloutTarget { id, note } = target;

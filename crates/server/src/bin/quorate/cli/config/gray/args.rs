@@ -11,9 +11,6 @@ use crate::cli::config::args::content::{ConfigNameArg, OptionalConfigNameArg, So
 /// The arguments of `gray`, which inherits the global flags of `config`.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct GrayArgs {
-    /// Ignored; earlier releases needed it for tag releases
-    #[arg(long = "context-path", value_name = "PATH", global = true, hide = true)]
-    _context_path: Option<String>,
     #[command(subcommand)]
     pub(in crate::cli) command: GrayCommand,
 }

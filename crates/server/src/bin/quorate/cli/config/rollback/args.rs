@@ -1,4 +1,4 @@
-//! Arguments of `quorate config revert` and `config rollback`.
+//! Arguments of `quorate config revert`.
 
 use clap::{ArgGroup, Args};
 

@@ -71,7 +71,7 @@ pub(crate) enum OnlineClusterCommand {
         #[arg(value_name = "HOST:PORT")]
         address: String,
         /// Move the node's current data to a given-up.* directory in its data directory
-        #[arg(long, alias = "give-up-data")]
+        #[arg(long)]
         discard_data: bool,
         #[command(flatten)]
         wait: CatchUpFlag,

@@ -56,9 +56,6 @@ pub(crate) enum RolloutCommand {
     /// Cancel a pending rollout, or roll back one that has started
     #[command(alias = "cancel")]
     Abort(RolloutTarget),
-    /// Same as `config revert --rollout-id ID --yes`
-    #[command(hide = true)]
-    Revert(RolloutTarget),
     /// Skip the remaining steps and publish to all clients
     Promote(RolloutTarget),
 }

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::backup::{BackupReport, BackupRequested, BackupRow};
 use quorate::codec::date::iso8601;
 use quorate::domain::cluster::backup::status::VerifiedBackup;
+use quorate::settings::units::format_duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -66,8 +67,9 @@ async fn run_now(server: &ApiClient, timeout: Duration) -> Result<VerifiedBackup
         }
     }
     bail!(
-        "the backup did not finish within {timeout:?} and is still pending: check that the leader \
-         has backup_url set, and see `quorate backup ls`"
+        "the backup did not finish within {} and is still pending: check that the leader \
+         has backup_url set, and see `quorate backup ls`",
+        format_duration(timeout)
     )
 }
 
@@ -75,7 +77,7 @@ fn describe(report: &BackupReport) -> String {
     let Some(destination) = &report.destination else {
         return "Scheduled backups are off: this node has no backup_url.\n".to_owned();
     };
-    let interval = Duration::from_millis(report.interval_ms.unwrap_or_default());
+    let interval = format_duration(Duration::from_millis(report.interval_ms.unwrap_or_default()));
     let keep = report.keep.unwrap_or_default();
     let daily = report.keep_daily.unwrap_or_default();
     let last = report.last_success.as_ref().map_or_else(
@@ -86,7 +88,7 @@ fn describe(report: &BackupReport) -> String {
     );
     let mut rows = vec![
         output::row(["Destination", destination]),
-        output::row(["Schedule", &format!("every {interval:?}, keeping {keep} and {daily} daily")]),
+        output::row(["Schedule", &format!("every {interval}, keeping {keep} and {daily} daily")]),
         output::row(["Last backup", &last]),
         output::row(["Next backup", &iso8601(report.next_run_at.unwrap_or_default())]),
     ];
@@ -112,4 +114,16 @@ fn table(backups: &[BackupRow]) -> String {
         output::row([iso8601(it.time), revision, size, key, it.url.clone()])
     });
     output::table(&std::iter::once(header).chain(rows).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schedule_shows_interval_as_it_is_set() {
+        let report = json!({"destination": "file:///backups", "intervalMs": 6 * 3_600_000});
+        let text = describe(&serde_json::from_value(report).unwrap());
+        assert!(text.contains("every 6h, keeping"), "{text}");
+    }
 }

@@ -15,5 +15,6 @@ mod nacos_variables;
 mod query_failures;
 pub(crate) mod quoting;
 mod secret_files;
+mod server_release;
 mod sql_import;
 mod usage_errors;

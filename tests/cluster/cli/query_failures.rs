@@ -1,4 +1,4 @@
-//! Searches, plans and histories when a proxy, an older release or a busy node responds.
+//! Searches, plans and histories when a proxy or a busy node responds.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::harness::{Cluster, CommandOutput, quorate};
+use crate::harness::{CommandOutput, quorate};
 
 /// A response, with the value of its `Quorate-Error` header.
 struct ScriptedResponse {
@@ -29,10 +29,10 @@ fn ok(body: Value) -> ScriptedResponse {
 }
 
 /// Returns the error page that both Quorate and a Spring gateway send.
-fn error_page(status: u16, code: Option<&'static str>) -> ScriptedResponse {
+fn error_page(status: u16) -> ScriptedResponse {
     let message = "Request method 'POST' is not supported";
     let body = json!({"status": status, "message": message, "path": "/quorate/v1/search"});
-    ScriptedResponse { status, code, body }
+    ScriptedResponse { status, code: None, body }
 }
 
 /// Runs a command against a server that passes `METHOD URL` to `respond`. Returns all such lines.
@@ -67,26 +67,15 @@ async fn run(
 }
 
 #[tokio::test]
-async fn search_text_is_in_a_url_only_for_an_older_release_without_reveal() {
-    let own = Some("invalid_request");
-    for (status, code, flags, is_repeated, text) in [
-        (405, None, "", false, "a proxy must allow POST /quorate/v1/search"),
-        (404, None, "", false, "a proxy must allow POST /quorate/v1/search"),
-        (404, Some("not_found"), "", false, "cannot search"),
-        (405, own, " --reveal", false, "too old to search with --reveal"),
-        (405, own, "", true, "too old to find keys"),
-    ] {
+async fn search_text_is_never_in_a_url() {
+    for status in [404, 405] {
         let respond = move |line: &str| {
-            if line.starts_with("POST") { error_page(status, code) } else { ok(json!({})) }
+            if line.starts_with("POST") { error_page(status) } else { ok(json!({})) }
         };
-        let (output, requests) = run(&format!("config search Hunter2{flags}"), respond).await;
-        assert_eq!(requests.contains("Hunter2"), is_repeated, "{status} {code:?}: {requests}");
-        assert!(output.success == is_repeated && output.stderr.contains(text), "{output:#?}");
+        let (output, requests) = run("config search Hunter2", respond).await;
+        assert!(!requests.contains("Hunter2"), "{status}: {requests}");
+        assert!(output.expect_failure().contains("a proxy must allow POST /quorate/v1/search"));
     }
-
-    let cluster = Cluster::start(1).await;
-    let real = cluster.client(0).call_with("PUT", "/quorate/v1/search", &[]).await.unwrap();
-    assert_eq!((real.status, real.header("quorate-error")), (405, own));
 }
 
 #[tokio::test]
@@ -96,7 +85,7 @@ async fn diff_is_not_unmasked_by_a_proxy_that_blocks_the_masking_rules() {
     std::fs::write(&file, "password=new\n").unwrap();
     let respond = |line: &str| {
         if line.contains("/quorate/v1/") {
-            return error_page(404, None);
+            return error_page(404);
         }
         ok(json!({"code": 0, "data": {"content": "password=Hunter2\n", "type": "properties"}}))
     };
@@ -119,7 +108,8 @@ async fn plan_without_its_last_page_is_not_published() {
     };
     let (output, requests) = run("config replace old new --yes", respond).await;
     assert!(!output.success && output.stderr.contains("busy"), "{output:#?}");
-    assert!(requests.lines().all(|it| it.contains("/configs/replacement?")), "{requests}");
+    let mut writes = requests.lines().filter(|it| it.starts_with("POST"));
+    assert!(writes.all(|it| it.contains("/configs/replacement?")), "{requests}");
 }
 
 #[tokio::test]

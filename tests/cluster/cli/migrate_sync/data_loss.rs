@@ -41,8 +41,7 @@ async fn export_and_apply_skip_the_baseline() {
     let reserved = directory.path().join("public/QUORATE");
     assert!(directory.path().join("public/G/a").exists() && !reserved.exists());
 
-    // An export made by an earlier release contains `migration.json`, the saved state of `migrate
-    // follow`.
+    // A stored export can contain `migration.json`, the saved state of `migrate follow`.
     let state = "/nacos/v1/cs/configs?dataId=migration.json&group=QUORATE";
     let old_state = call(quorate, "GET", state).await;
     std::fs::create_dir(&reserved).unwrap();

@@ -3,8 +3,8 @@
 //! [`options`] holds the connection options, [`credentials`] authenticates a request, and
 //! [`failover`] selects the node for it. [`response`] and [`lenient_serde`] parse the result.
 //! [`resource_name`], [`current_config`], [`config_metadata`] and [`change_request`] describe
-//! configurations and changes to them, and [`identity`] describes the caller. [`older_release`]
-//! recognizes a server that is too old for a request.
+//! configurations and changes to them, and [`identity`] describes the caller. [`server_release`]
+//! rejects a server that is too old for a request.
 
 pub(crate) mod change_request;
 pub(crate) mod config_metadata;
@@ -15,16 +15,17 @@ pub(crate) mod endpoints;
 pub(crate) mod failover;
 pub(crate) mod identity;
 pub(crate) mod lenient_serde;
-pub(crate) mod older_release;
 mod options;
 pub(crate) mod resource_name;
 pub(crate) mod resource_pattern;
 pub(crate) mod response;
 pub(crate) mod saved_logins;
+pub(crate) mod server_release;
 mod stream;
 mod url_prefix;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::Result;
@@ -33,7 +34,7 @@ use hyper::Method;
 use parking_lot::Mutex;
 use quorate::auth::OPERATOR_KEY;
 use quorate::platform::http_client::{
-    HttpClient, HttpClientOptions, HttpError, HttpRequest, ProxySettings, Url,
+    HttpClient, HttpClientOptions, HttpError, HttpRequest, HttpResponse, ProxySettings, Url,
 };
 use quorate::settings::ClusterSecret;
 use rustls::ClientConfig;
@@ -48,6 +49,7 @@ use self::endpoints::{ServerEndpoint, ServerEndpoints};
 use self::failover::NodeTimeouts;
 pub(crate) use self::options::ConnectOptions;
 use self::options::server_trust;
+use self::server_release::NodeFacts;
 use self::url_prefix::{DEFAULT_CONTEXT, MountError};
 use crate::terminal::prompt::prompt_without_echo;
 use crate::terminal::text_file;
@@ -81,9 +83,25 @@ pub(crate) struct ApiResponse {
     pub(crate) body: Bytes,
 }
 
+impl ApiResponse {
+    async fn read(response: HttpResponse, max_bytes: usize) -> Result<Self, HttpError> {
+        let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
+        Ok(Self {
+            status: response.status().as_u16(),
+            revision: header("quorate-revision").and_then(|it| it.parse().ok()),
+            error_code: header("quorate-error"),
+            error_details: header("quorate-error-details"),
+            denied: header("quorate-denied"),
+            body: response.body(max_bytes).await?,
+        })
+    }
+}
+
 /// A client for one node, or for several interchangeable nodes.
 pub(crate) struct ApiClient {
     endpoints: ServerEndpoints,
+    /// The facts about the release of each endpoint, in the same order.
+    node_facts: Arc<[NodeFacts]>,
     /// Index of the node to try first.
     preferred: AtomicUsize,
     client: HttpClient,
@@ -109,7 +127,7 @@ impl ApiClient {
         let ConnectOptions { secret_file, token_file, token, username, data_dir, .. } =
             connect_options;
         if connect_options.server.is_empty() {
-            endpoints::node_addresses(data_dir)?;
+            endpoints::node_address(data_dir)?;
         }
         let endpoints = ServerEndpoints::parse(&connect_options.server)?;
         let tls = connect_options.tls(&endpoints)?;
@@ -167,6 +185,7 @@ impl ApiClient {
 
     fn with_client(endpoints: ServerEndpoints, client: HttpClient) -> Self {
         Self {
+            node_facts: endpoints.nodes.iter().map(|_| NodeFacts::default()).collect(),
             endpoints,
             preferred: AtomicUsize::new(0),
             client,
@@ -184,6 +203,7 @@ impl ApiClient {
     pub(crate) fn duplicate(&self) -> Self {
         Self {
             preferred: AtomicUsize::new(self.preferred.load(Ordering::Relaxed)),
+            node_facts: Arc::clone(&self.node_facts),
             flag: self.flag,
             context: self.context.as_ref().map(|context| Mutex::new(context.lock().clone())),
             key: Mutex::new(self.key.lock().clone()),
@@ -307,25 +327,21 @@ impl ApiClient {
         let request =
             HttpRequest { method: method.clone(), url, headers, body: body.clone(), timeout };
         let response = self.client.send(request).await?;
-        let status = response.status().as_u16();
-        let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
-        let revision = header("quorate-revision").and_then(|it| it.parse().ok());
-        let error_code = header("quorate-error");
-        let error_details = header("quorate-error-details");
-        let denied = header("quorate-denied");
         // No size limit, because backups and exports are as large as the cluster's data.
-        let body = response.body(usize::MAX).await?;
+        let mut response = ApiResponse::read(response, usize::MAX).await?;
+        let ApiResponse { status, error_code, denied, body, .. } = &response;
         // The server's own message says how to allow a host name.
-        let is_denial = status == 403 && error_code.as_deref() != Some("host_not_allowed");
+        let is_denial = *status == 403 && error_code.as_deref() != Some("host_not_allowed");
         let denial = (is_denial && self.context.is_some()).then(|| Denial {
             credential: self.credential(),
             request: format!("{method} {}", path.split('?').next().unwrap_or_default()),
             header: denied.as_ref().map(|value| value.as_bytes()),
-            body: &body,
+            body,
         });
-        let message = denial.and_then(|denial| denial.explain());
-        let body = message.map_or(body, |message| json!({"message": message}).to_string().into());
-        Ok(ApiResponse { status, revision, error_code, error_details, denied, body })
+        if let Some(message) = denial.and_then(|denial| denial.explain()) {
+            response.body = json!({"message": message}).to_string().into();
+        }
+        Ok(response)
     }
 }
 

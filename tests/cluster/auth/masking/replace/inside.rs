@@ -127,7 +127,7 @@ async fn encoded_password_is_reported_and_never_changed() {
             let line = output.stderr.lines().find(|it| it.contains(&start));
             assert!(line.is_some_and(|it| it.ends_with("in an encoded form")), "{output:#?}");
         }
-        let is_noisy = output.stderr.contains("k/other") || output.stderr.contains("too old");
+        let is_noisy = output.stderr.contains("k/other");
         assert!(!is_noisy, "{output:#?}");
     }
     for (data_id, content, _) in encoded {

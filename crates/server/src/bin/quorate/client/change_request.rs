@@ -17,9 +17,6 @@ use crate::terminal::output::plain_text;
 
 pub(crate) const CHANGES_PATH: &str = "/quorate/v1/changes";
 
-pub(crate) const NOTES_UNSUPPORTED: &str =
-    "the server does not support change notes: upgrade it, or omit --note";
-
 /// Maximum number of changes in one atomic write.
 pub(crate) const MAX_CHANGES: usize = 1000;
 
@@ -137,10 +134,6 @@ pub(crate) struct DryRunOutcome {
     #[serde(deserialize_with = "or_default")]
     reason: Option<String>,
     #[serde(deserialize_with = "or_default")]
-    pub(crate) is_blocked_by_policy: bool,
-    #[serde(deserialize_with = "or_default")]
-    pub(crate) policy_reason: Option<String>,
-    #[serde(deserialize_with = "or_default")]
     pub(crate) warnings: Vec<DryRunWarning>,
 }
 
@@ -158,7 +151,7 @@ impl DryRunOutcome {
 }
 
 impl ApiClient {
-    /// Runs the dry run of Nacos's publish route, which every release has.
+    /// Runs the dry run of Nacos's publish route.
     pub(crate) async fn predict_publish(
         &self,
         name: &ResourceName,

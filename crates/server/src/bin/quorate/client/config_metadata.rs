@@ -131,8 +131,7 @@ pub(crate) struct MetadataFile {
     unmanaged: Vec<ResourceNamePattern>,
 }
 
-/// The fields of [`UNMANAGED_SECTION`]. Releases that do not know the section reject its field, so
-/// they fail instead of pruning those configurations.
+/// The fields of [`UNMANAGED_SECTION`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct UnmanagedSection {
@@ -266,17 +265,6 @@ pub(crate) fn content_type_for(name: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Release 0.7.0 reads every section as a [`FileMetadata`], which has not gained a field since.
-    #[test]
-    fn earlier_release_rejects_unmanaged_section() {
-        for patterns in ["", "'*/*/a'", &["'*/*/a'"; 8].join(",")] {
-            let text = format!("[unmanaged]\npatterns = [{patterns}]\n");
-            toml::from_str::<MetadataFile>(&text).unwrap();
-            let error = toml::from_str::<BTreeMap<String, FileMetadata>>(&text).unwrap_err();
-            assert!(error.to_string().contains("unknown field `patterns`"), "{error}");
-        }
-    }
 
     #[test]
     fn file_named_unmanaged_keeps_its_metadata() {

@@ -84,8 +84,7 @@ pub(super) struct Denial<'a> {
     pub(super) credential: CredentialKind,
     /// The method and the path, without the query.
     pub(super) request: String,
-    /// The server's explanation of the denial, from the `quorate-denied` response header. Older
-    /// servers do not send it.
+    /// The server's explanation of the denial, from the `quorate-denied` response header.
     pub(super) header: Option<&'a [u8]>,
     pub(super) body: &'a [u8],
 }

@@ -104,27 +104,24 @@ impl ServerEndpoints {
     /// that uses `data_dir`. The second case covers a node that does not listen on loopback.
     pub(super) fn are_local(&self, data_dir: &Path) -> bool {
         self.nodes.iter().all(ServerEndpoint::is_loopback) || {
-            let local_addresses = node_addresses(data_dir).unwrap_or_default();
-            self.nodes
-                .iter()
-                .all(|node| local_addresses.iter().any(|it| it.to_string() == node.address))
+            let local = node_address(data_dir).map(|address| address.to_string());
+            local.is_ok_and(|local| self.nodes.iter().all(|node| node.address == local))
         }
     }
 }
 
-/// The fields of `ports.json` that locate the HTTP listener.
+/// The field of `ports.json` that locates the HTTP listener.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PortsFile {
-    http: Option<u16>,
-    http_address: Option<String>,
+    http_address: SocketAddr,
 }
 
-/// Returns the HTTP addresses of the node that uses `data_dir`, from its `ports.json`.
+/// Returns the HTTP address of the node that uses `data_dir`, from its `ports.json`.
 ///
 /// # Errors
 /// The file is missing, unreadable or malformed.
-pub(crate) fn node_addresses(data_dir: &Path) -> anyhow::Result<Vec<SocketAddr>> {
+pub(crate) fn node_address(data_dir: &Path) -> anyhow::Result<SocketAddr> {
     let path = data_dir.join("ports.json");
     let context = || format!("cannot read {}", path.display());
     let bytes = match std::fs::read(&path) {
@@ -134,14 +131,7 @@ pub(crate) fn node_addresses(data_dir: &Path) -> anyhow::Result<Vec<SocketAddr>>
         read => read.with_context(context)?,
     };
     let ports: PortsFile = serde_json::from_slice(&bytes).with_context(context)?;
-    if let Some(address) = ports.http_address.and_then(|address| address.parse().ok()) {
-        return Ok(vec![address]);
-    }
-    let port = ports.http.with_context(|| format!("{} has no HTTP port", path.display()))?;
-    Ok(vec![
-        SocketAddr::from(([127, 0, 0, 1], port)),
-        SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], port)),
-    ])
+    Ok(ports.http_address)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use hyper::Method;
 use quorate::platform::http_client::HttpError;
 
 use super::endpoints::ServerEndpoints;
+use super::server_release::{ReleaseCheck, ReleaseCheckError};
 use super::url_prefix::MountError;
 use super::{ApiClient, ApiResponse, OutgoingRequest};
 
@@ -119,6 +120,21 @@ impl ApiClient {
                     continue;
                 }
             };
+            let timeout = NodeTimeouts::of(&self.endpoints).request;
+            let check = ReleaseCheck { client: self, index, base: &base, timeout };
+            if let Err(error) = check.run(&outgoing.method, outgoing.path).await {
+                match error {
+                    ReleaseCheckError::TooOld(error) => {
+                        return Err(anyhow::Error::new(error).context(address.clone()));
+                    }
+                    ReleaseCheckError::Http(error) => {
+                        failed.failures.push(self.failure(address, &error));
+                    }
+                    ReleaseCheckError::Unavailable(response) => unavailable = Some(*response),
+                }
+                self.preferred.store((index + 1) % nodes.len(), Ordering::Relaxed);
+                continue;
+            }
             let mut result = self.exchange(&base, outgoing).await;
             // Retry an interrupted read once, because the server may have closed an idle connection
             // just as it was reused.
@@ -135,11 +151,11 @@ impl ApiClient {
                     !is_read
                 }
                 Err(error) => {
-                    let advice = self.advice(&error);
-                    failed
-                        .failures
-                        .push(NodeFailure { reason: format!("{address}: {error}"), advice });
-                    !is_read && !error.is_unsent()
+                    failed.failures.push(self.failure(address, &error));
+                    let may_be_applied = !is_read && !error.is_unsent();
+                    // Another node's error would hide that the outcome is unknown.
+                    unavailable = unavailable.filter(|_| !may_be_applied);
+                    may_be_applied
                 }
             };
             self.preferred.store((index + 1) % nodes.len(), Ordering::Relaxed);
@@ -148,6 +164,10 @@ impl ApiClient {
             }
         }
         unavailable.ok_or_else(|| failed.into())
+    }
+
+    fn failure(&self, address: &str, error: &HttpError) -> NodeFailure {
+        NodeFailure { reason: format!("{address}: {error}"), advice: self.advice(error) }
     }
 
     /// Returns a hint to append to the message of `error`.

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use super::lenient_serde::{from_object, or_default};
 use super::{ApiClient, ApiResponse};
 
+const NOT_FOUND: &str = "not_found";
+
 /// A response other than the expected result.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ResponseError {
@@ -68,6 +70,11 @@ pub(crate) fn error_status(error: &anyhow::Error) -> Option<u16> {
         }
         ResponseError::Malformed(_) => None,
     }
+}
+
+/// Returns whether Quorate itself, rather than a proxy, reported that a resource does not exist.
+pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
+    ServerError::of(error).is_some_and(|it| it.status == 404 && it.code == NOT_FOUND)
 }
 
 /// A parsed value together with the JSON that it was parsed from. It serializes as that JSON, so
@@ -212,6 +219,11 @@ pub(crate) fn check_response(response: &ApiResponse) -> Result<(), ResponseError
 }
 
 impl ApiResponse {
+    /// Like [`is_not_found`].
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.status == 404 && self.error_code.as_deref() == Some(NOT_FOUND)
+    }
+
     /// Returns whether a policy or a rollout blocked the write. The server's message then names the
     /// next step.
     pub(crate) fn is_blocked(&self) -> bool {

@@ -9,8 +9,9 @@ use hyper::{Method, StatusCode};
 use quorate::platform::http_client::{HttpError, HttpRequest, HttpResponse};
 use tokio::time::timeout;
 
-use super::endpoints::ServerEndpoint;
 use super::failover::NodeTimeouts;
+use super::response::check_response;
+use super::server_release::{ReleaseCheck, ReleaseCheckError};
 use super::{ApiClient, JSON, OutgoingRequest, parse_url};
 
 /// Timeout for a whole stream. The server ends a stream after a day.
@@ -25,10 +26,19 @@ impl ApiClient {
         let node = self.endpoints.nodes.get(index).context("no server address")?;
         let opened = async {
             self.first_login.get_or_try_init(|| self.log_in()).await?;
-            let response = self.send_unbuffered(node, path).await?;
+            let base = self.base_url(node, path).await?;
+            let timeout = NodeTimeouts::of(&self.endpoints).request;
+            let check = ReleaseCheck { client: self, index, base: &base, timeout };
+            match check.run(&Method::GET, path).await {
+                Ok(()) => {}
+                Err(ReleaseCheckError::TooOld(error)) => return Err(error.into()),
+                Err(ReleaseCheckError::Http(error)) => return Err(error.into()),
+                Err(ReleaseCheckError::Unavailable(response)) => check_response(&response)?,
+            }
+            let response = self.send_unbuffered(&base, path).await?;
             let is_denied = response.status() == StatusCode::FORBIDDEN;
             if is_denied && (self.reload_operator_key() || self.log_in().await?) {
-                return self.send_unbuffered(node, path).await;
+                return self.send_unbuffered(&base, path).await;
             }
             Ok(response)
         };
@@ -42,8 +52,8 @@ impl ApiClient {
         self.endpoints.nodes.len()
     }
 
-    async fn send_unbuffered(&self, node: &ServerEndpoint, path: &str) -> Result<HttpResponse> {
-        let url = parse_url(&format!("{}{path}", self.base_url(node, path).await?))?;
+    async fn send_unbuffered(&self, base: &str, path: &str) -> Result<HttpResponse> {
+        let url = parse_url(&format!("{base}{path}"))?;
         let method = Method::GET;
         let body = Bytes::new();
         let outgoing = OutgoingRequest { method, path, content_type: JSON, body, headers: &[] };

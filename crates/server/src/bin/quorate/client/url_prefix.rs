@@ -86,8 +86,8 @@ pub(super) async fn find(
         if is_api(&get(client, format!("{origin}{mount}{API_PROBE}"), timeout).await?) {
             let ProbeResponse { status, body } =
                 get(client, format!("{origin}{prefix}{CONTEXT_PROBE}"), timeout).await?;
-            // Earlier releases ignored the URL's path, so accept `/nacos` and `/console` even if
-            // the probe fails.
+            // People copy `/nacos` from a client's settings and `/console` from a browser, so accept
+            // both even if the probe fails.
             let rest = prefix.strip_prefix(mount.as_str());
             if status == 200 && body == "OK" || matches!(rest, Some(DEFAULT_CONTEXT | "/console")) {
                 return Ok(mount);

@@ -268,7 +268,7 @@ impl<'a> Syncer<'a> {
             agreed = PerSide::both(pending.value);
         }
         // A health check on which the sides agree is not a change. It may have been synced with
-        // another instance, or the baseline may come from a release that did not record it.
+        // another instance, or the stored baseline may lack it.
         let mut checks = current.nacos.iter().chain(&current.quorate).map(Fingerprint::check);
         if let Some(check) = checks.next()
             && checks.all(|other| other == check)

@@ -32,7 +32,7 @@ type ReceivedAccess = AccessList<
 >;
 
 async fn fetch(ctx: &CommandContext, kind: AccessListing) -> Result<Received<ReceivedAccess>> {
-    // `uses=true` requests the time of each token's last use. Older servers ignore it.
+    // `uses=true` requests the time of each token's last use.
     let query = if kind == AccessListing::Tokens { "?uses=true" } else { "" };
     ctx.server.get_json(&format!("{PATH}{query}")).await
 }

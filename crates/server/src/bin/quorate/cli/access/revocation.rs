@@ -58,7 +58,7 @@ pub(super) async fn warn_about_rollouts(server: &ApiClient, change: &AccessChang
     let preview = timeout(PREVIEW_TIMEOUT, server.post_json(&path, change)).await;
     let AffectedRollouts { rollouts, hidden } = match preview {
         Ok(Ok(affected)) => affected,
-        // The change is about to fail in the same way, or the node's release lacks the route.
+        // The change is about to fail in the same way, and reports the error.
         Ok(Err(error)) if error_status(&error).is_none_or(|status| status < 429) => return false,
         Ok(Err(_)) | Err(_) => {
             print_error("warning: cannot list the pending rollouts that this change affects");
@@ -92,7 +92,6 @@ async fn warn_about_clients(server: &ApiClient, user: &str, revoked: Revoked) ->
         Ok(Ok(affected)) => Some(affected),
         // The change is about to fail in the same way, and reports the error.
         Ok(Err(error)) if matches!(error_status(&error), None | Some(403)) => return false,
-        // A node of an earlier release does not have the route.
         Ok(Err(_)) | Err(_) => None,
     };
     let counts = affected.map(|it| if revoked == Revoked::All { it.all } else { it.with_password });

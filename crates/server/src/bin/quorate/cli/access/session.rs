@@ -128,9 +128,7 @@ pub(in crate::cli) async fn version(flags: &ClientFlags<'_>) -> anyhow::Result<S
     let mut server_version = None;
     if flags.connection.names_server() {
         let server = ApiClient::open(&flags.connect_options())?;
-        let status = status(&server).await?;
-        let release = Some(status.release.as_str()).filter(|release| !release.is_empty());
-        server_version = Some(escape_control_chars(release.unwrap_or("unknown")));
+        server_version = Some(escape_control_chars(&status(&server).await?.release));
     }
     Ok(match server_version {
         _ if flags.is_json => {

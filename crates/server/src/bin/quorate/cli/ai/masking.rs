@@ -33,8 +33,8 @@ impl DocumentMasking {
             ctx.masking(&name).await
         };
         Ok(Self(match masking {
-            // Recording a reveal needs permission on the configuration, and so do the rules of an
-            // older server. Reading the document does not.
+            // Recording a reveal needs permission on the configuration. Reading the document does
+            // not. Without permission to read the rules, mask by the built-in ones.
             Err(error) if error_status(&error) == Some(403) => {
                 (!ctx.is_revealed).then(ConfigMasking::built_in)
             }

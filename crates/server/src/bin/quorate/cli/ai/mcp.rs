@@ -16,15 +16,14 @@ use serde_json::json;
 use self::args::{McpArgs, McpCommand, McpListArgs, McpSwitchArgs, McpVersionArgs};
 use self::view::{McpDetailView, McpListRow};
 use super::registry::{
-    confirm_deletion, format_request, list_pages, namespace, registry_data, registry_json,
-    requested_rollout,
+    confirm_deletion, format_request, list_pages, namespace, registry_data, requested_rollout,
 };
 use crate::cli::args::connection::ClientFlags;
 use crate::cli::args::data::parameter;
 use crate::cli::context::api_command::{self, ApiCommand, CommandScope};
 use crate::cli::context::paging::RowList;
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::client::response::Received;
+use crate::client::response::{Received, parse_response};
 use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
 use crate::terminal::output::{escape_control_chars, truncation_note};
 
@@ -133,7 +132,7 @@ async fn update(
         emergency: write.emergency,
     };
     let response = ctx.server.post("/quorate/v1/mcp/update", &request).await?;
-    let result: Received<McpUpdateResult> = registry_json(&response)?;
+    let result: Received<McpUpdateResult> = parse_response(&response)?;
     let tool = request.tool.map(|tool| format!("tool {tool} in ")).unwrap_or_default();
     let subject = format!("{tool}version {} of MCP server {}", result.version, request.name);
     if let Some(id) = result.rollout {

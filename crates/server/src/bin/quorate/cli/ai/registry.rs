@@ -16,7 +16,7 @@ use crate::cli::context::paging::{PAGE_SIZE, RowList};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::ApiResponse;
 use crate::client::resource_name::DEFAULT_NAMESPACE;
-use crate::client::response::{DataEnvelope, ErrorDetails, Received, parse_response};
+use crate::client::response::{DataEnvelope, Received, parse_response};
 use crate::terminal::output::{escape_control_chars, print_error, truncation_note};
 use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
@@ -99,21 +99,9 @@ pub(in crate::cli) fn read_json_object(
     Ok(fields)
 }
 
-/// Returns the JSON body of a successful response from the AI registry.
-pub(in crate::cli) fn registry_json<T: DeserializeOwned>(response: &ApiResponse) -> Result<T> {
-    // Only the Spring error page of an unknown route has a path.
-    if response.status == 404
-        && response.error_code.as_deref() != Some("feature_disabled")
-        && ErrorDetails::parse(&response.body).path.is_some()
-    {
-        bail!("the server has no AI registry: upgrade it to the version of this CLI");
-    }
-    Ok(parse_response(response)?)
-}
-
 /// Returns the `data` of a successful response from a Nacos route of the AI registry.
 pub(in crate::cli) fn registry_data<T: DeserializeOwned>(response: &ApiResponse) -> Result<T> {
-    Ok(registry_json::<DataEnvelope<T>>(response)?.data)
+    Ok(parse_response::<DataEnvelope<T>>(response)?.data)
 }
 
 #[derive(Deserialize)]

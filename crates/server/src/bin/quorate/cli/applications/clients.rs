@@ -315,7 +315,7 @@ pub(in crate::cli) async fn config_not_found(ctx: &CommandContext, name: &Resour
 
 async fn closest_match_hint(ctx: &CommandContext, name: &ResourceName, field: &str) -> String {
     let path = format!("/quorate/v1/suggestion?{}", name.query(field));
-    // The hint is optional, and an older server does not have the route.
+    // The hint is optional, so ignore a failure.
     let found = ctx.server.get_json::<ClosestMatch>(&path).await.unwrap_or_default();
     found.suggestion.map(|it| format!("; {}", it.hint(&name.name))).unwrap_or_default()
 }

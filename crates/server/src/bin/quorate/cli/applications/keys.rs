@@ -12,7 +12,7 @@ use quorate::domain::reports::received_keys::{
 use super::known_clients::state_name;
 use super::reach::{config_name, describe_gaps};
 use crate::cli::context::CommandContext;
-use crate::client::response::{Received, error_status};
+use crate::client::response::Received;
 use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
 
 /// Maximum number of addresses in the heading of a group.
@@ -21,12 +21,7 @@ const MAX_ADDRESSES: usize = 3;
 pub(super) async fn show(ctx: &CommandContext, client: &str, is_revealed: bool) -> Result<String> {
     let query = format!("{}client={}&reveal={is_revealed}", ctx.namespace_query(), encoded(client));
     let keys: Received<ReceivedKeys> =
-        match ctx.server.get_json(&format!("/quorate/v1/clients/keys?{query}")).await {
-            Err(error) if error_status(&error) == Some(404) => {
-                bail!("the server is too old for --keys: upgrade it, or use `quorate config view`")
-            }
-            result => result?,
-        };
+        ctx.server.get_json(&format!("/quorate/v1/clients/keys?{query}")).await?;
     if keys.incomplete.contains(&HoldingGap::Overloaded) {
         bail!("the list is incomplete, because the node is busy with other queries; try again");
     }

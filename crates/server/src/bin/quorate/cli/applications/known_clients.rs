@@ -36,15 +36,9 @@ pub(in crate::cli) async fn list(ctx: &CommandContext, name: &ResourceName) -> R
     if page.total == 0 || page.is_missing {
         seen_namespaces::note(&name.namespace);
     }
-    let request = ReachRequest::Configs(vec![name.into()]);
-    // Release 0.7.0 has the clients that do not listen only in its notes.
-    let reach = match page.known {
-        None => ctx.note_reach(request).await,
-        Some(_) if ctx.is_json => ctx.fetch_reach(request).await,
-        Some(_) => None,
-    };
     let gaps = gaps(&page).map(|gaps| format!("the list may be incomplete: {gaps}"));
     if ctx.is_json {
+        let reach = ctx.fetch_reach(ReachRequest::Configs(vec![name.into()])).await;
         gaps.iter().for_each(|gaps| print_error(&format!("warning: {gaps}")));
         return Ok(pretty_json(&page.with_fields(serde_json::json!({"reach": reach}))));
     }
@@ -80,8 +74,7 @@ fn rows(page: &ConfigListenerPage) -> Vec<Vec<String>> {
     let revision = |facts: &ListenerFacts| facts.revision.map_or("-".into(), |it| it.to_string());
     let mut all = Vec::new();
     for it in &page.clients {
-        let older = if it.is_current { HoldingState::Current } else { HoldingState::Outdated };
-        let state = it.facts.state.unwrap_or(older);
+        let state = it.facts.state.unwrap_or(HoldingState::Unknown);
         let has_nothing = page.is_missing && it.is_current;
         let text = if has_nothing { "-".to_owned() } else { describe_state(state, &it.facts) };
         let name = if it.facts.application.is_empty() { &it.app } else { &it.facts.application };
@@ -116,8 +109,6 @@ fn summary(name: &ResourceName, page: &ConfigListenerPage) -> Vec<String> {
     }
     let Some(KnownClients { current, outdated, gray, unknown, others, total_others }) = &page.known
     else {
-        let text = format!("{} of {} listeners have the current content", page.current, page.total);
-        lines.extend((!page.is_missing).then_some(text));
         return lines;
     };
     let total = page.total + total_others;

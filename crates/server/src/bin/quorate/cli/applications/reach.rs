@@ -49,17 +49,16 @@ impl CommandContext {
         self.note_reach(ReachRequest::Drafts(changes.iter().map(draft_of).collect())).await;
     }
 
-    /// Fetches and prints the notes, once per command. Returns them if the server provided them.
-    pub(in crate::cli) async fn note_reach(&self, request: ReachRequest) -> Option<ReachReport> {
+    /// Fetches and prints the notes, once per command.
+    pub(in crate::cli) async fn note_reach(&self, request: ReachRequest) {
         if self.has_noted_reach.swap(true, Ordering::Relaxed) {
-            return None;
+            return;
         }
-        let report = self.fetch_reach(request).await?;
+        let Some(report) = self.fetch_reach(request).await else { return };
         for line in lines(&report) {
             // A client chooses its name, which must not start a line of its own.
             print_error(&format!("note: {}", line.replace('\n', "\\n")));
         }
-        Some(report)
     }
 
     /// Fetches the notes, and prints only a failure.
@@ -80,8 +79,8 @@ impl CommandContext {
                 report.incomplete.extend(is_cut.then_some(HoldingGap::Limit));
                 return Some(report);
             }
-            // The server is older, or the user may see no clients.
-            Ok(Err(error)) if matches!(error_status(&error), Some(403 | 404)) => return None,
+            // The user may see no clients.
+            Ok(Err(error)) if error_status(&error) == Some(403) => return None,
             Ok(Err(error)) => format!("{error:#}"),
             Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
         };

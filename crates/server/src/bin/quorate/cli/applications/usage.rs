@@ -35,7 +35,7 @@ fn warnings(observation: &Observation) -> Vec<String> {
     });
     let silent = (observation.silent_nodes > 0).then(|| {
         let nodes = pluralize(observation.silent_nodes, "node");
-        format!("warning: {nodes} did not respond or must be upgraded; clients may be missing")
+        format!("warning: {nodes} did not respond; clients may be missing")
     });
     gaps.chain(silent).collect()
 }
@@ -126,13 +126,11 @@ pub(in crate::cli) async fn unused(
 ) -> Result<String> {
     let path = format!("{path}unused={}&", encoded(period));
     let mut pages = Vec::new();
-    let inspect = |page: &ConfigList<_>| pages.push(page.unused.clone());
+    let inspect = |page: &ConfigList<_>| pages.extend(page.unused.clone());
     let RowList { rows, is_truncated } =
         ctx.inspected_rows::<ConfigSummary>(&path, limit, None, inspect).await?;
-    // An older server ignores the parameter and lists everything.
-    let pages = pages.into_iter().collect::<Option<Vec<_>>>().unwrap_or_default();
     let weakest = pages.iter().max_by_key(|it| (!it.is_conclusive, it.observation.silent_nodes));
-    let basis = weakest.context("the server does not support --unused: upgrade it")?;
+    let basis = weakest.context("the server's response lacks the period that it has observed")?;
     let verdict = if basis.is_conclusive {
         format!(
             "no client read or listened to these configurations in the last {period}; recently changed ones are left out"

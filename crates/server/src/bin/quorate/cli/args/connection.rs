@@ -11,7 +11,7 @@ use quorate::codec::shell;
 
 use super::profile::{self, Profile};
 use crate::client::ConnectOptions;
-use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
+use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_address};
 
 /// The heading of the connection flags in `--help`.
 pub(in crate::cli) const HEADING: &str = "Connection options";
@@ -188,5 +188,5 @@ fn without_credentials(server: String) -> Option<String> {
 
 /// Returns the HTTP address of the node that last used `data_dir`.
 pub(in crate::cli) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
-    node_addresses(data_dir).ok()?.first().copied()
+    node_address(data_dir).ok()
 }

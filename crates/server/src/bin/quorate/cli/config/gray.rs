@@ -2,20 +2,15 @@
 //!
 //! A configuration has at most one gray release by IP address (the beta release), one per tag and
 //! one per label expression. Beta and tag releases are changed through the Nacos routes.
-//!
-//! Older servers cannot list or return tag releases. For them, the tags are taken from the history,
-//! which is enough to list and stop a release.
 
 pub(in crate::cli) mod args;
 mod labels;
 mod list;
 mod promote;
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
-use quorate::api::native_types::config::{GrayWithContent, HistoryOperation, LabelReleaseRequest};
+use quorate::api::native_types::config::{GrayWithContent, LabelReleaseRequest};
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::form::encoded;
 use quorate_core::content::Md5;
@@ -26,10 +21,8 @@ use serde_json::{Value, json};
 
 use self::args::GrayCommand;
 use super::args::content::SourceArgs;
-use super::history;
 use crate::cli::applications::reach::text_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::client::change_request::NOTES_UNSUPPORTED;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::{DataEnvelope, check_response, parse_response};
 use crate::client::{FORM, OutgoingRequest};
@@ -78,19 +71,14 @@ impl GrayTarget {
 #[derive(Debug, PartialEq, Eq)]
 struct Release {
     rule: GrayTarget,
-    /// `None` for a tag release on an older server.
-    content: Option<String>,
+    content: String,
     /// The data key of encrypted content, or "".
     encrypted_data_key: String,
 }
 
 impl Release {
     fn new(rule: GrayTarget, found: GrayWithContent) -> Self {
-        Self { rule, content: Some(found.content), encrypted_data_key: found.encrypted_data_key }
-    }
-
-    const fn from_history(tag: String) -> Self {
-        Self { rule: GrayTarget::Tag(tag), content: None, encrypted_data_key: String::new() }
+        Self { rule, content: found.content, encrypted_data_key: found.encrypted_data_key }
     }
 }
 
@@ -115,7 +103,7 @@ impl ReleaseRow {
             data_id: name.name.clone(),
             release: release.rule.release_name(),
             rule: release.rule.clone(),
-            md5: release.content.as_ref().map(|it| Md5::compute(it.as_bytes()).to_string()),
+            md5: Some(Md5::compute(release.content.as_bytes()).to_string()),
         }
     }
 }
@@ -151,10 +139,10 @@ impl GrayCommand {
             }
             Self::Get(args) => {
                 let name = args.config.resolve(ctx)?;
-                let release = releases.existing(&name, &args.selector()).await?;
-                let content = readable_content(&name, &release)?;
-                let result = json!({"release": release.rule.release_name(), "content": content});
-                ctx.format_result(&result, content.to_owned())
+                let Release { rule, content, .. } =
+                    releases.existing(&name, &args.selector()).await?;
+                let result = json!({"release": rule.release_name(), "content": content});
+                ctx.format_result(&result, content)
             }
             Self::Promote(args) => return releases.promote(&args).await,
             Self::Stop { release: args, .. } => {
@@ -201,7 +189,7 @@ async fn start(
             "warning: {name} has no regular version, so other clients will not find it"
         ));
     }
-    let release = Release { rule, content: Some(content), encrypted_data_key: data_key.to_owned() };
+    let release = Release { rule, content, encrypted_data_key: data_key.to_owned() };
     let started = ReleaseRow::new(name, &release);
     let message = format!("started gray release {} of {name} for {clients}\n", started.release);
     Ok(ctx.format_result(&json!(started), message))
@@ -228,7 +216,7 @@ async fn send_release(
         encoded(data_key),
         encoded(content)
     );
-    form.push_str(&note_parameter(ctx).await?);
+    form.push_str(&note_parameter(ctx));
     let clients = rule.clients();
     let mut headers = Vec::new();
     match rule {
@@ -269,7 +257,7 @@ async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> R
         );
         return Ok(check_response(&ctx.server.delete(&path).await?)?);
     }
-    let query = query + &note_parameter(ctx).await?;
+    let query = query + &note_parameter(ctx);
     let path = match rule {
         GrayTarget::Ips(_) => format!("{CONFIG}/beta?{query}"),
         GrayTarget::Tag(_) => format!("{CONFIG}?{query}&tag={}", encoded(&release)),
@@ -285,27 +273,9 @@ async fn stop(ctx: &CommandContext, name: &ResourceName, rule: &GrayTarget) -> R
     Ok(())
 }
 
-/// Returns whether the server lacks Quorate's own routes for gray releases.
-async fn is_older_server(ctx: &CommandContext) -> Result<bool> {
-    Ok(ctx.server.get(&format!("{GRAY_LIST}?limit=1")).await?.status == 404)
-}
-
-/// Returns `--note` as a parameter of a Nacos route. Fails for an older server, which would
-/// silently ignore the note.
-async fn note_parameter(ctx: &CommandContext) -> Result<String> {
-    let Some(note) = &ctx.note else { return Ok(String::new()) };
-    ensure!(!is_older_server(ctx).await?, NOTES_UNSUPPORTED);
-    Ok(format!("&note={}", encoded(note)))
-}
-
-fn readable_content<'a>(name: &ResourceName, release: &'a Release) -> Result<&'a str> {
-    release.content.as_deref().with_context(|| {
-        format!(
-            "cannot read gray release {} of {name}: the server is too old to return a tag \
-             release. Upgrade it",
-            release.rule.release_name()
-        )
-    })
+/// Returns `--note` as a parameter of a Nacos route.
+fn note_parameter(ctx: &CommandContext) -> String {
+    ctx.note.as_ref().map(|note| format!("&note={}", encoded(note))).unwrap_or_default()
 }
 
 /// Reads the gray releases of configurations.
@@ -325,7 +295,7 @@ impl Releases<'_> {
             .with_context(|| format!("cannot read the rule of the beta release of {name}"))?;
         Ok(Some(Release {
             rule: GrayTarget::Ips(rule.expr.split(',').map(str::to_owned).collect()),
-            content: Some(beta.content),
+            content: beta.content,
             encrypted_data_key: beta.encrypted_data_key.unwrap_or_default(),
         }))
     }
@@ -336,27 +306,10 @@ impl Releases<'_> {
         let release = encoded(&rule.release_name());
         let response =
             self.ctx.server.get(&format!("{GRAY_LIST}/release?{query}&name={release}")).await?;
-        if response.status != 404 {
-            return Ok(Some(Release::new(rule, parse_response(&response)?)));
+        if response.is_not_found() {
+            return Ok(None);
         }
-        let exists = is_older_server(self.ctx).await? && self.tags(name).await?.contains(tag);
-        Ok(exists.then(|| Release::from_history(tag.to_owned())))
-    }
-
-    /// Returns the tags whose latest history entry is not a removal.
-    async fn tags(&self, name: &ResourceName) -> Result<BTreeSet<String>> {
-        let mut tags = BTreeSet::new();
-        for entry in history::all_entries(self.ctx, name).await?.iter().rev() {
-            let tag = entry.gray_name.as_deref().and_then(|it| it.strip_prefix(TAG_PREFIX));
-            match (tag, entry.operation) {
-                (Some(tag), HistoryOperation::Remove) => tags.remove(tag),
-                (Some(tag), HistoryOperation::Create | HistoryOperation::Update) => {
-                    tags.insert(tag.to_owned())
-                }
-                (None, _) => continue,
-            };
-        }
-        Ok(tags)
+        Ok(Some(Release::new(rule, parse_response(&response)?)))
     }
 
     async fn find(

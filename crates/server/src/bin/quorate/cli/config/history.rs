@@ -93,7 +93,8 @@ pub(super) async fn entry_at(
 ) -> Result<Option<HistoryRow>> {
     let path = format!("/quorate/v1/history?{}&at={revision}&limit=1", name.query("dataId"));
     let Some(version) = ctx.server.get_json::<HistoryList>(&path).await?.version_at else {
-        return infer_entry_at(ctx, name, revision).await;
+        // The server omits a configuration that the user may not see.
+        bail!(name.not_found("history of configuration"));
     };
     let trimmed = || {
         anyhow!(
@@ -117,36 +118,6 @@ pub(super) async fn entry_at(
             "cannot read {name} at revision {revision}: its history is corrupt on this node. Try \
              another node"
         ),
-    }
-}
-
-/// Like [`entry_at`], for a server that does not locate the version itself.
-async fn infer_entry_at(
-    ctx: &CommandContext,
-    name: &ResourceName,
-    revision: u64,
-) -> Result<Option<HistoryRow>> {
-    let latest = ctx.server.get("/quorate/v1/events").await?.revision;
-    if let Some(latest) = latest.filter(|latest| revision > *latest) {
-        bail!("revision {revision} does not exist: the latest revision is {latest}");
-    }
-    let all = entries(ctx, name).await?;
-    let next = all.iter().rfind(|entry| entry.revision > revision);
-    let previous = all.iter().find(|entry| entry.revision <= revision);
-    let absent = || anyhow!("{name} did not exist at revision {revision}");
-    match (next, previous) {
-        (_, Some(previous)) if previous.operation == HistoryOperation::Remove => Err(absent()),
-        // The entries of an earlier configuration with this name may have been trimmed.
-        (Some(next), _) if next.operation == HistoryOperation::Create => Err(anyhow!(
-            "{}, or its history before revision {} was trimmed",
-            absent(),
-            next.revision
-        )),
-        (Some(next), None) => Err(anyhow!(
-            "cannot read {name} at revision {revision}: its retained history starts at revision {}",
-            next.revision
-        )),
-        (next, _) => Ok(next.cloned()),
     }
 }
 

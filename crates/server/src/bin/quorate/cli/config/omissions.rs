@@ -10,7 +10,6 @@ use quorate::domain::config::omissions::Omission;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::parse_response;
 use crate::terminal::output::{pluralize, print_error};
 
 /// Maximum number of warnings for one reason and group.
@@ -51,12 +50,8 @@ impl CommandContext {
         let mut rows = Vec::new();
         let mut after = String::new();
         loop {
-            let response = self.server.get(&format!("/quorate/v1/gray?limit=200{after}")).await?;
-            // Older servers do not have the route.
-            if response.status == 404 {
-                return Ok(rows);
-            }
-            let page: GrayPage = parse_response(&response)?;
+            let path = format!("/quorate/v1/gray?limit=200{after}");
+            let page: GrayPage = self.server.get_json(&path).await?;
             rows.extend(page.releases);
             let Some(next) = page.next else { return Ok(rows) };
             after = format!("&after={}", encoded(&next));
@@ -83,13 +78,8 @@ impl CommandContext {
         is_selected: impl Fn(&ResourceName) -> bool,
     ) -> Result<Vec<Omission>> {
         let mut all = self.gray_omissions(effect, &is_selected).await?;
-        match OpenRollouts::load_local(self).await {
-            Ok(open) => all.extend(open.within(|name, _| is_selected(name)).omissions(effect)),
-            // An older server needs a quorum for this list, but not for the command itself.
-            Err(error) => {
-                print_error(&format!("warning: cannot list the open rollouts: {error:#}"))
-            }
-        }
+        let open = OpenRollouts::load_local(self).await?;
+        all.extend(open.within(|name, _| is_selected(name)).omissions(effect));
         Ok(all)
     }
 

@@ -31,7 +31,7 @@ use crate::client::change_request::{ConfigChange, is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
-use crate::client::response::error_status;
+use crate::client::response::is_not_found;
 use crate::terminal::destination::Destination;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{print, print_error};
@@ -71,8 +71,8 @@ impl SourceTargetArgs {
         );
         let response: Result<PromotionPlan> = ctx.server.post_json(&path, &request).await;
         let plan = match response {
-            Err(error) if error_status(&error) == Some(404) => {
-                bail!("the server does not support promotion, or {from} was just deleted");
+            Err(error) if is_not_found(&error) => {
+                bail!("{from} was deleted during the comparison");
             }
             response => response?,
         };

@@ -36,7 +36,7 @@ use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput};
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, error_status};
+use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, pretty_json, print, print_error};
 
@@ -314,13 +314,6 @@ impl ConfigRestoreArgs {
 
 fn changed_names(report: &RestorePlanReport) -> BTreeSet<ResourceName> {
     report.changes.iter().map(|row| ResourceName::from(&row.name)).collect()
-}
-
-fn explain_unsupported(error: anyhow::Error) -> anyhow::Error {
-    if error_status(&error) == Some(404) {
-        return anyhow!("the server does not support point-in-time restore: upgrade it");
-    }
-    error
 }
 
 async fn diff(

@@ -25,7 +25,7 @@ use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput, add_json_f
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
 use crate::client::change_request::{ConfigChange, ConfigPublish};
 use crate::client::config_metadata::FileMetadata;
-use crate::client::response::ServerError;
+use crate::client::response::{ServerError, is_not_found};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, plain_text, pluralize, print, print_error, row, table,
@@ -221,9 +221,9 @@ impl RollbackArgs {
         let Some(ServerError { status, code, change, .. }) = ServerError::of(&error) else {
             return error;
         };
-        let is_changed = matches!(code.as_str(), "conflict" | "already_exists" | "not_found" | "");
+        let is_changed = matches!(code.as_str(), "conflict" | "already_exists" | "not_found");
         match status {
-            404 => anyhow!(not_found(&plan.subject)),
+            404 if is_not_found(&error) => anyhow!(not_found(&plan.subject)),
             409 if is_changed && change.is_some() => {
                 anyhow!(self.conflict(&plan.subject, "a configuration"))
             }

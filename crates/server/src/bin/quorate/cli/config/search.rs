@@ -1,14 +1,12 @@
 //! `quorate config search`.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use quorate::api::native_types::search::{MatchList, SearchMatch, SearchText};
-use quorate::codec::form::encoded;
 
 use super::omissions;
 use crate::cli::args::data::parameter;
 use crate::cli::context::CommandContext;
 use crate::cli::context::paging::RowList;
-use crate::client::older_release;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};
@@ -22,7 +20,6 @@ struct SearchGaps {
     masked: usize,
     unparsed: usize,
     is_partial: bool,
-    is_older_server: bool,
 }
 
 impl SearchGaps {
@@ -36,16 +33,6 @@ impl SearchGaps {
         // The text may be a secret, and proxies log URLs.
         let body = SearchText { text: text.to_owned() };
         let page: MatchList<_> = match ctx.server.post_json(path, &body).await {
-            // Release 0.6.0 takes the text only in the URL.
-            Err(error) if older_release::lacks_method(&error) => {
-                ensure!(
-                    !ctx.is_revealed,
-                    "the server is too old to search with --reveal without the text in the URL, \
-                     which proxies log: upgrade it"
-                );
-                self.is_older_server = true;
-                ctx.server.get_json(&format!("{path}&text={}", encoded(text))).await?
-            }
             Err(error) if matches!(error_status(&error), Some(404 | 405)) => {
                 return Err(error)
                     .context(format!("cannot search; a proxy must allow POST {ROUTE}"));
@@ -78,11 +65,6 @@ impl SearchGaps {
         {
             print_error(&format!("warning: {gap}"));
         }
-        if self.is_older_server {
-            print_error(
-                "warning: the server is too old to find keys, or to count all skipped configurations",
-            );
-        }
         if self.is_partial {
             omissions::note_unreadable("were not searched");
         }
@@ -96,9 +78,8 @@ pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Re
     let path = format!("{ROUTE}?{}{filter}lines=100&{reveal}", ctx.namespace_query());
     let mut gaps = SearchGaps::default();
     let fetch = async |path: String| gaps.fetch(ctx, &path, text).await;
-    // Older servers ignore the group.
     let RowList { rows, is_truncated } =
-        ctx.rows_from::<SearchMatch>(&path, limit, group, fetch).await?;
+        ctx.rows_from::<SearchMatch>(&path, limit, None, fetch).await?;
     gaps.print(ctx.is_revealed);
     let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
     omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);

@@ -126,12 +126,7 @@ async fn leader_status(
     }
     let relayed: Received<ClusterStatus> =
         server.get_json("/quorate/v1/cluster?leader=true").await.ok()?;
-    if relayed.leader == Some(relayed.node_id) {
-        return Some(relayed);
-    }
-    // Nodes of earlier releases do not relay the status.
-    let leader = server.for_node(contacted.leader_http.as_deref()?)?;
-    status(&leader).await.ok().filter(|status| status.cluster_id == contacted.cluster_id)
+    (relayed.leader == Some(relayed.node_id)).then_some(relayed)
 }
 
 fn nothing_to_do(reason: &str) -> Received<ChangeBody> {

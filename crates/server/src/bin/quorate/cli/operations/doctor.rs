@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::cli::args::connection::ClientFlags;
 use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
-use crate::client::response::{Received, error_status};
+use crate::client::response::Received;
 use crate::terminal::exit_code::{CommandOutput, run_command};
 use crate::terminal::output::{escape_control_chars, pluralize};
 
@@ -115,14 +115,7 @@ impl DoctorArgs {
         let note = async { ctx.namespace.iter().for_each(|id| seen_namespaces::note(id)) };
         namespace_check::scope(&ctx, note).await;
         let path = format!("/quorate/v1/problems?{}", ctx.namespace_query());
-        let report: Received<DoctorReport> = match ctx.server.get_json(&path).await {
-            Err(error) if error_status(&error) == Some(404) => {
-                bail!(
-                    "the server does not list problems: upgrade it, or run `quorate cluster status`"
-                )
-            }
-            response => response?,
-        };
+        let report: Received<DoctorReport> = ctx.server.get_json(&path).await?;
         let text = ctx.format_result(&report, report.format(&ctx.connection_words));
         Ok(CommandOutput { text, is_success: report.problems.is_empty() && report.is_complete() })
     }

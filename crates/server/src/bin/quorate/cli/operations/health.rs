@@ -6,9 +6,8 @@
 pub(in crate::cli) mod args;
 
 use std::io::{self, Write};
-use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
@@ -22,7 +21,7 @@ use serde_json::json;
 use self::args::HealthArgs;
 use crate::cli::args::connection::{ClientFlags, local_node};
 use crate::client::ConnectOptions;
-use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_addresses};
+use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_address};
 use crate::terminal::output;
 
 /// The nodes that `quorate health` checks.
@@ -94,13 +93,13 @@ impl HealthArgs {
     fn check_all(&self, target: &HealthTarget) -> anyhow::Result<Vec<NodeHealth>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let nodes = runtime.block_on(async {
-            let Some(server) = &target.server else {
-                return Ok(vec![self.check_local(&target.connect_options.data_dir).await?]);
+            let server = match &target.server {
+                Some(server) => server.clone(),
+                None => node_address(&target.connect_options.data_dir)?.to_string(),
             };
-            let endpoints = ServerEndpoints::parse(server)?;
+            let endpoints = ServerEndpoints::parse(&server)?;
             let tls = target.connect_options.tls(&endpoints)?;
-            let checks =
-                endpoints.nodes.iter().map(|node| self.check(node, tls.clone(), self.timeout));
+            let checks = endpoints.nodes.iter().map(|node| self.check(node, tls.clone()));
             Ok(futures_util::future::join_all(checks).await)
         });
         // A DNS lookup that timed out must not delay the exit.
@@ -108,31 +107,9 @@ impl HealthArgs {
         nodes
     }
 
-    /// Checks the node of the data directory. If only its port is known, tries IPv4 and then IPv6.
-    async fn check_local(&self, data_dir: &Path) -> anyhow::Result<NodeHealth> {
-        let started = Instant::now();
-        let mut first_failure = None;
-        for address in node_addresses(data_dir)? {
-            for node in ServerEndpoints::parse(&address.to_string())?.nodes {
-                let health =
-                    self.check(&node, None, self.timeout.saturating_sub(started.elapsed())).await;
-                if health.ready {
-                    return Ok(health);
-                }
-                first_failure.get_or_insert(health);
-            }
-        }
-        Ok(first_failure.unwrap_or_default())
-    }
-
-    async fn check(
-        &self,
-        node: &ServerEndpoint,
-        tls: Option<ClientConfig>,
-        timeout: Duration,
-    ) -> NodeHealth {
+    async fn check(&self, node: &ServerEndpoint, tls: Option<ClientConfig>) -> NodeHealth {
         let response =
-            request_readiness(node, tls, timeout, if self.voter { "?voter=true" } else { "" })
+            request_readiness(node, tls, self.timeout, if self.voter { "?voter=true" } else { "" })
                 .await;
         let error = match response.as_ref().map(|response| response.status().as_u16()) {
             Ok(200) => None,
@@ -279,7 +256,7 @@ mod tests {
     #[test]
     fn health_times_out_on_incomplete_response() {
         let address = serve_once(&["HTTP/1.1 "], false);
-        let started = Instant::now();
+        let started = std::time::Instant::now();
         let response = run_check(Some(address.to_string()), "");
         assert_eq!(response, Err(format!("{address}: timed out")));
         assert!(started.elapsed() < Duration::from_secs(20));
@@ -294,10 +271,10 @@ mod tests {
             Err(format!("no node was started in {path}: pass --data-dir or --server"))
         );
         let address = serve_once(&["HTTP/1.1 200 \r\n\r\n"], true);
-        let ports = format!("{{\"http\":{},\"grpc\":1,\"peer\":1}}", address.port());
+        let ports = json!({"httpAddress": address}).to_string();
         std::fs::write(directory.path().join("ports.json"), ports).unwrap();
         assert_eq!(run_check(None, path), Ok(format!("ready: {address}")));
         std::fs::write(directory.path().join("ports.json"), "{}").unwrap();
-        assert!(run_check(None, path).unwrap_err().ends_with("has no HTTP port"));
+        assert!(run_check(None, path).unwrap_err().contains("missing field `httpAddress`"));
     }
 }

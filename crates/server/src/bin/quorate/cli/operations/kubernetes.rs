@@ -103,7 +103,7 @@ async fn scale_down(
     // A removed ID can never rejoin, so a later scale-up needs an empty volume. The StatefulSet
     // retains all claims, because it cannot tell this scale-down from one to zero.
     for claim in (replicas..set.spec.replicas).map(|ordinal| format!("data-{name}-{ordinal}")) {
-        // An earlier chart does not grant the permission, and lets Kubernetes delete the claim.
+        // The members are already removed, so a failure must not stop the scale-down.
         if let Err(error) = api.delete_claim(&claim).await {
             eprintln!("warning: delete {claim} before you scale up again: {error:#}");
         }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::cli::context::CommandContext;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{check_response, parse_response};
+use crate::client::response::check_response;
 use crate::terminal::output::print_error;
 
 /// The changes that pending, running and paused rollouts make to a command's configurations.
@@ -44,12 +44,8 @@ impl OpenRollouts {
     }
 
     async fn query(ctx: &CommandContext, query: &str) -> Result<Self> {
-        let response = ctx.server.get(&format!("/quorate/v1/configs/rollouts{query}")).await?;
-        // Older servers do not have the route.
-        if response.status == 404 {
-            return Ok(Self::default());
-        }
-        let rows = parse_response::<OpenChangeList>(&response)?.changes;
+        let path = format!("/quorate/v1/configs/rollouts{query}");
+        let rows = ctx.server.get_json::<OpenChangeList>(&path).await?.changes;
         let is_created = |row: &&OpenChangeRow| {
             row.state.is_active() && row.operation == PlannedOperation::Create
         };
@@ -97,7 +93,7 @@ impl OpenRollouts {
     }
 
     /// Returns the ID of the rollout that has locked a configuration.
-    pub(super) fn lock_on(&self, name: &ResourceName) -> Option<u64> {
+    fn lock_on(&self, name: &ResourceName) -> Option<u64> {
         let is_lock =
             |row: &&OpenChangeRow| row.state.is_active() && row.name.parts() == name.parts();
         Some(self.rows.iter().find(is_lock)?.rollout)

@@ -61,7 +61,6 @@ impl ApiCommand for RolloutCommand {
             Self::Promote(target) => (RolloutAction::Promote, target),
         };
         let RolloutTarget { id, note } = target;
-        // Older servers reject the field.
         let body = if skips_steps {
             json!({"reason": note, "skipSteps": true})
         } else {

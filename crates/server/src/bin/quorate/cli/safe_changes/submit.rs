@@ -5,9 +5,7 @@
 //! - [`plan`], [`report`]: the input and the result.
 //! - [`request`]: sends one batch. [`rehearsal`]: collects the server's verdict on all of them.
 //! - [`rejection`]: adds the next step to an error, by its code.
-//! - [`older_server`]: the fallbacks for earlier releases.
 
-mod older_server;
 pub(in crate::cli) mod plan;
 pub(in crate::cli) mod rehearsal;
 pub(in crate::cli) mod rejection;

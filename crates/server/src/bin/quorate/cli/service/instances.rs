@@ -13,7 +13,7 @@ use crate::cli::applications::clients::service_not_found;
 use crate::cli::context::paging::RowList;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, error_status};
+use crate::client::response::{Received, is_not_found};
 use crate::terminal::output::{
     escape_control_chars, or_dash, plain_text, pluralize, row, table, truncation_note, yes_or_no,
 };
@@ -29,7 +29,7 @@ pub(super) async fn all(
 ) -> Result<Vec<Received<InstanceRow>>> {
     let path = format!("{PATH}/instances?{}&address={}&", name.query("service"), encoded(prefix));
     match ctx.rows(&path, usize::MAX).await {
-        Err(error) if error_status(&error) == Some(404) => {
+        Err(error) if is_not_found(&error) => {
             seen_namespaces::note(&name.namespace);
             bail!(service_not_found(ctx, name).await)
         }

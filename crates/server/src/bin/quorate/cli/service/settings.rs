@@ -52,7 +52,7 @@ pub(super) async fn update(
 ) -> Result<String> {
     let key = name.v3_query("serviceName");
     let response = ctx.server.get(&format!("{NACOS_SERVICE}?{key}")).await?;
-    if response.status == 404 {
+    if response.is_not_found() {
         seen_namespaces::note(&name.namespace);
         bail!(service_not_found(ctx, name).await);
     }
@@ -78,7 +78,7 @@ pub(super) async fn update(
     let request = json!({"namespace": name.namespace, "group": name.group, "service": name.name,
         "protectThreshold": flags.protect_threshold, "cluster": cluster});
     let _: IgnoredAny = ctx.server.post_json(&format!("{PATH}/settings"), &request).await?;
-    // The released output of `--json` is Nacos's envelope, like that of `service create`.
+    // The output of `--json` is Nacos's envelope, like that of `service create`.
     let result = json!({"code": 0, "message": "success", "data": "ok"});
     Ok(ctx.format_result(&result, format!("updated service {name}\n")))
 }

@@ -5,6 +5,8 @@
 pub(crate) enum NacosApiError {
     #[error("cannot reach {server}: {reason}")]
     Unreachable { server: &'static str, reason: String },
+    #[error("{reason}")]
+    TooOld { server: &'static str, reason: String },
     #[error(
         "Nacos rejected the login of user {user:?} (status {status}: {message}); check --user and the password"
     )]
@@ -27,7 +29,10 @@ impl NacosApiError {
     pub(crate) const fn status(&self) -> Option<u16> {
         match self {
             Self::Status { status, .. } => Some(*status),
-            Self::Unreachable { .. } | Self::Login { .. } | Self::Malformed { .. } => None,
+            Self::Unreachable { .. }
+            | Self::TooOld { .. }
+            | Self::Login { .. }
+            | Self::Malformed { .. } => None,
         }
     }
 
@@ -36,6 +41,7 @@ impl NacosApiError {
         match self {
             Self::Login { .. } => true,
             Self::Unreachable { server, .. }
+            | Self::TooOld { server, .. }
             | Self::Status { server, .. }
             | Self::Malformed { server, .. } => *server == super::NACOS,
         }
@@ -53,6 +59,6 @@ impl NacosApiError {
 
     /// Returns true if other requests to the same server would fail too.
     pub(crate) const fn is_outage(&self) -> bool {
-        matches!(self, Self::Unreachable { .. } | Self::Login { .. })
+        matches!(self, Self::Unreachable { .. } | Self::TooOld { .. } | Self::Login { .. })
     }
 }

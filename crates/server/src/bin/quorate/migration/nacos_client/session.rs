@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use super::{NacosApiError, form_body, without_query};
 use crate::client::failover::NoResponse;
 use crate::client::response::ErrorDetails;
+use crate::client::server_release::ServerTooOld;
 use crate::client::{ApiClient, ApiResponse, FORM, OutgoingRequest};
 
 /// The pause before the first retry. It doubles with each retry.
@@ -266,6 +267,9 @@ impl NacosSession {
             Some(_) | None => cause.to_string(),
         };
         let reason = error.chain().map(describe).collect::<Vec<_>>().join(": ");
+        if error.is::<ServerTooOld>() {
+            return NacosApiError::TooOld { server: self.server, reason };
+        }
         NacosApiError::Unreachable { server: self.server, reason }
     }
 }

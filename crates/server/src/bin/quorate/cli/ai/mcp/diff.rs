@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::args::{McpDiffArgs, McpVersionArgs};
 use super::{detail, masked};
-use crate::cli::ai::registry::{namespace, registry_json};
+use crate::cli::ai::registry::namespace;
 use crate::cli::args::data::parameter;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::response::Received;
@@ -51,7 +51,7 @@ pub(super) async fn run(ctx: &CommandContext, args: McpDiffArgs) -> Result<Comma
         encoded(namespace(ctx)),
         encoded(&args.name)
     );
-    let mut diff: serde_json::Value = registry_json(&ctx.server.get(&path).await?)?;
+    let mut diff: serde_json::Value = ctx.server.get_json(&path).await?;
     let server = detail(ctx, McpVersionArgs { name: args.name, version: args.to }).await?;
     masked::apply_to_diff(ctx, &server, &mut diff).await?;
     let diff: Received<VersionDiffView> = serde_json::from_value(diff)?;

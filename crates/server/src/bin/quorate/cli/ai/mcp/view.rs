@@ -95,7 +95,6 @@ struct McpEndpointView {
     port: Value,
     #[serde(deserialize_with = "or_default")]
     path: String,
-    /// Absent in the response of an older server.
     #[serde(deserialize_with = "or_default")]
     is_checked: Option<bool>,
 }

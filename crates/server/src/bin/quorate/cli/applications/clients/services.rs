@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::cli::context::CommandContext;
 use crate::cli::service::status::{address, describe_status};
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, error_status};
+use crate::client::response::{Received, is_not_found};
 use crate::terminal::output::{or_dash, print_error, row, table};
 
 /// Each service costs a request, and a Dubbo provider can register hundreds.
@@ -81,7 +81,7 @@ impl RegisteredServices {
                     let problems = problems_of(name);
                     services.push(RegisteredService { service, instances, problems });
                 }
-                Err(error) if error_status(&error) != Some(404) => {
+                Err(error) if !is_not_found(&error) => {
                     print_error(&format!("warning: cannot read service {name}: {error:#}"));
                 }
                 // The service was retired, or its registration was denied.

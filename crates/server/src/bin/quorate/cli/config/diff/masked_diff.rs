@@ -19,7 +19,6 @@ use quorate_core::content::ContentType;
 use super::{DiffSide, unified_diff};
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
-use crate::client::older_release;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::print_error;
@@ -112,11 +111,7 @@ impl CommandContext {
 
     async fn fetch_secrets(&self, namespace: &str) -> Result<NamespaceSecrets> {
         let path = format!("/quorate/v1/configs/masking?namespace={}", encoded(namespace));
-        let patterns = match self.server.get_json::<MaskingInfo>(&path).await {
-            // Servers without masking lack the route.
-            Err(error) if older_release::lacks_route(&error) => None,
-            info => info?.rules,
-        };
+        let patterns = self.server.get_json::<MaskingInfo>(&path).await?.rules;
         let rules = patterns.map(SecretRules::compile).transpose();
         let rules =
             rules.with_context(|| format!("cannot use the masking rules of {namespace}"))?;
@@ -129,14 +124,8 @@ impl CommandContext {
             return Ok(());
         }
         let query = format!("{}&from=absent&to=absent&reveal=true", name.query("dataId"));
-        match self
-            .server
-            .get_json::<ContentDiff>(&format!("/quorate/v1/configs/diff?{query}"))
-            .await
-        {
-            Err(error) if !older_release::lacks_route(&error) => Err(error),
-            Ok(_) | Err(_) => Ok(()),
-        }
+        let path = format!("/quorate/v1/configs/diff?{query}");
+        self.server.get_json::<ContentDiff>(&path).await.map(drop)
     }
 
     /// Returns the unified diff of two contents, or "" if they are equal.

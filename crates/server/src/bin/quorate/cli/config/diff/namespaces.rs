@@ -14,7 +14,6 @@ use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::identity::Identity;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;
 
@@ -78,15 +77,7 @@ pub(in crate::cli::config) async fn compare(
     if let Some(group) = ctx.group() {
         ensure!(sources.len() + targets.len() > 0, "neither namespace has the group {group:?}");
     }
-    let mut pairs = match pairs(ctx, from, to).await {
-        Err(error) if error_status(&error) == Some(404) => {
-            print_error(
-                "warning: the server is too old to pair files that are named after their namespace",
-            );
-            BTreeMap::new()
-        }
-        pairs => pairs?,
-    };
+    let mut pairs = pairs(ctx, from, to).await?;
     let only = |it: &ResourceName| format!("Only in {}: {}/{}\n", it.namespace, it.group, it.name);
     let mut report = NamespaceDiff::default();
     for (source, md5) in &sources {

@@ -41,12 +41,7 @@ pub(in crate::cli) enum GrayCommand {
         note: NoteFlag,
     },
     /// List gray releases
-    #[command(
-        visible_alias = "ls",
-        after_help = "A server of an earlier release has no list of gray releases. With such a \
-            server, tag releases are not listed after their history expires, and without NAME, only \
-            configurations that also have a regular version are listed."
-    )]
+    #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
         config: OptionalConfigNameArg,
@@ -103,7 +98,7 @@ impl ReleaseArgs {
     }
 }
 
-/// Validates an IP address but keeps its spelling, which older servers compare as text.
+/// Validates an IP address, and keeps its spelling.
 fn parse_ip(text: &str) -> Result<String, &'static str> {
     quorate_core::ip::parse(text).map(|_| text.trim().to_owned()).ok_or("invalid IP address syntax")
 }

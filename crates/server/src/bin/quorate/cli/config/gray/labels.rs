@@ -1,6 +1,6 @@
 //! Reads and changes gray releases by label expression, which only Quorate's own API has.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use hyper::Method;
 use quorate::api::native_types::config::{GrayWithContent, LabelReleaseRequest};
 use quorate::codec::form::encoded;
@@ -28,7 +28,7 @@ pub(super) async fn find(
 ) -> Result<Option<GrayWithContent>> {
     let path = format!("{}&consistency=linearizable", release_path(name, labels));
     let response = ctx.server.get(&path).await?;
-    Ok(if response.status == 404 { None } else { Some(parse_response(&response)?) })
+    Ok(if response.is_not_found() { None } else { Some(parse_response(&response)?) })
 }
 
 /// Starts or replaces a release.
@@ -44,12 +44,7 @@ pub(super) async fn start(
         body: serde_json::to_vec(release)?.into(),
         headers: &[],
     };
-    let response = ctx.server.send(&request).await?;
-    ensure!(
-        !matches!(response.status, 404 | 405),
-        "this server does not support gray releases by label: upgrade it, or use --ips or --tag"
-    );
-    Ok(check_response(&response)?)
+    Ok(check_response(&ctx.server.send(&request).await?)?)
 }
 
 /// Stops the release for `labels`.

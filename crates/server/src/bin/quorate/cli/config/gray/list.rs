@@ -1,14 +1,11 @@
 //! Runs `quorate config gray list`, which lists gray releases.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
-use quorate::api::native_types::config::{ConfigName, ConfigSummary, GrayRow};
+use quorate::api::native_types::config::{ConfigName, GrayRow};
 use quorate::codec::form::encoded;
 
-use super::{GRAY_LIST, GrayTarget, Release, ReleaseRow, Releases};
+use super::{GRAY_LIST, GrayTarget, ReleaseRow, Releases};
 use crate::client::resource_name::ResourceName;
-use crate::client::response::error_status;
 use crate::terminal::output::{print_error, row, table, truncation_note};
 
 impl From<GrayRow> for ReleaseRow {
@@ -42,17 +39,9 @@ impl Releases<'_> {
                 encoded(group.unwrap_or_default())
             ),
         };
-        let mut rows = match self.ctx.all_rows::<GrayRow>(&format!("{GRAY_LIST}?{query}&")).await {
-            // Older servers have no route that lists gray releases, so search for them instead.
-            Err(error) if error_status(&error) == Some(404) => {
-                self.search(name, &query, limit).await?
-            }
-            listed => {
-                let mut rows: Vec<_> = listed?.into_iter().map(ReleaseRow::from).collect();
-                rows.sort_by_cached_key(|row| (row.config(), row.release.clone()));
-                rows
-            }
-        };
+        let listed = self.ctx.all_rows::<GrayRow>(&format!("{GRAY_LIST}?{query}&")).await?;
+        let mut rows: Vec<_> = listed.into_iter().map(ReleaseRow::from).collect();
+        rows.sort_by_cached_key(|row| (row.config(), row.release.clone()));
         let note = truncation_note(rows.len() > limit);
         rows.truncate(limit);
         if self.ctx.is_json && !note.is_empty() {
@@ -64,39 +53,5 @@ impl Releases<'_> {
                 .map(|it| row([it.config().to_string(), it.release.clone(), it.rule.clients()])),
         );
         Ok(self.ctx.format_result(&rows, table(&lines) + note))
-    }
-
-    /// Finds gray releases through the configuration list and the history, for servers that cannot
-    /// list them. Stops once it has more than `limit`.
-    async fn search(
-        &self,
-        name: Option<ResourceName>,
-        query: &str,
-        limit: usize,
-    ) -> Result<Vec<ReleaseRow>> {
-        let configs: Vec<ConfigSummary> =
-            self.ctx.all_rows(&format!("/quorate/v1/configs?{query}&")).await?;
-        let flagged = configs.iter().filter(|it| it.has_gray);
-        let flagged: BTreeSet<_> = flagged.map(|it| ResourceName::from(&it.name)).collect();
-        let mut rows = Vec::new();
-        for name in flagged.iter().chain(name.iter().filter(|name| !flagged.contains(name))) {
-            let releases = self.all(name).await?;
-            if releases.is_empty() && flagged.contains(name) {
-                print_error(&format!(
-                    "warning: {name} has a tag release that is no longer in the history"
-                ));
-            }
-            rows.extend(releases.iter().map(|release| ReleaseRow::new(name, release)));
-            if rows.len() > limit {
-                break;
-            }
-        }
-        Ok(rows)
-    }
-
-    async fn all(&self, name: &ResourceName) -> Result<Vec<Release>> {
-        let beta = self.beta(name).await?;
-        let tagged = self.tags(name).await?.into_iter().map(Release::from_history);
-        Ok(beta.into_iter().chain(tagged).collect())
     }
 }

@@ -5,7 +5,7 @@ use quorate::api::native_types::config::{ChangesResult, HistoryOperation, Histor
 use serde_json::json;
 
 use super::args::GrayPromoteArgs;
-use super::{Releases, readable_content, stop};
+use super::{Releases, stop};
 use crate::cli::config::history;
 use crate::cli::safe_changes::submit::plan::AtomicPlan;
 use crate::cli::safe_changes::submit::report::{DryRunText, Submitted, Verdict};
@@ -75,7 +75,7 @@ impl Releases<'_> {
         // the history. The publish expects this version, so it cannot revert an even later one.
         let live = ctx.fetch_latest(name).await?;
         let release = self.existing(name, selector).await?;
-        let content = readable_content(name, &release)?;
+        let content = release.content.as_str();
         let release_name = release.rule.release_name();
         let refusal = if args.force || live.content() == Some(content) {
             None

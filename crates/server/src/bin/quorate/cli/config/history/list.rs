@@ -80,10 +80,6 @@ pub(in crate::cli::config) async fn values(
     let query = format!("{}&key={}", name.query("dataId"), encoded(key));
     let FetchedHistory { list: RowList { rows, is_truncated }, oldest, skipped } =
         fetch(ctx, &query, limit).await?;
-    ensure!(
-        rows.iter().all(|it| it.touched.is_some()),
-        "the server does not list the history by key: upgrade it, or omit --key"
-    );
     let Some(oldest) = oldest else { bail!(name.not_found("history of configuration")) };
     note_gaps(name, key, skipped, rows.is_empty());
     note_start(oldest);
@@ -96,26 +92,22 @@ pub(in crate::cli::config) async fn values(
 }
 
 /// Says which changes were not compared. Only if there are none, no rows mean no change.
-fn note_gaps(name: &ResourceName, key: &str, skipped: Option<SkippedChanges>, is_empty: bool) {
+fn note_gaps(name: &ResourceName, key: &str, skipped: SkippedChanges, is_empty: bool) {
     let note = match skipped {
-        Some(SkippedChanges { without_keys: count @ 1.., .. }) => format!(
+        SkippedChanges { without_keys: count @ 1.., .. } => format!(
             "{} not compared, because {name} has no keys in those versions: its type or extension \
              must be yaml, properties, json or toml",
             pluralize(count, "change")
         ),
         _ if !is_empty => return,
-        Some(SkippedChanges { gray: 0, .. }) => {
+        SkippedChanges { gray: 0, .. } => {
             format!(
                 "no retained change of {name} touched a visible key that is or ends with {key:?}"
             )
         }
-        Some(SkippedChanges { gray, .. }) => format!(
+        SkippedChanges { gray, .. } => format!(
             "{} of gray releases not compared; no other change of {name} touched {key:?}",
             pluralize(gray, "change")
-        ),
-        None => format!(
-            "the server lists no change of {key:?} in {name}, but does not report whether it \
-             compared every version"
         ),
     };
     print_error(&format!("note: {note}"));
@@ -124,21 +116,20 @@ fn note_gaps(name: &ResourceName, key: &str, skipped: Option<SkippedChanges>, is
 struct FetchedHistory {
     list: RowList<HistoryRow>,
     oldest: Option<OldestChange>,
-    /// The sum for all pages, or `None` if one does not report it.
-    skipped: Option<SkippedChanges>,
+    /// The sum for all pages.
+    skipped: SkippedChanges,
 }
 
 async fn fetch(ctx: &CommandContext, query: &str, limit: usize) -> Result<FetchedHistory> {
     let path = format!("/quorate/v1/history?{query}&reveal={}&", ctx.is_revealed);
     let mut oldest = None;
     let mut uncompared = 0;
-    let mut skipped = Some(SkippedChanges::default());
+    let mut skipped = SkippedChanges::default();
     let inspect = |page: &HistoryList<Received<HistoryRow>>| {
         oldest = page.oldest;
-        skipped = skipped.zip(page.skipped).map(|(sum, it)| SkippedChanges {
-            without_keys: sum.without_keys + it.without_keys,
-            gray: sum.gray + it.gray,
-        });
+        let SkippedChanges { without_keys, gray } = page.skipped.unwrap_or_default();
+        skipped.without_keys += without_keys;
+        skipped.gray += gray;
         uncompared += if page.is_busy { page.records.len() } else { 0 };
     };
     let list = ctx.inspected_rows::<HistoryRow>(&path, limit, None, inspect).await?;

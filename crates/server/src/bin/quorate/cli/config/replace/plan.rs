@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use quorate::api::native_types::replacement::ReplacementRequest;
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
@@ -13,9 +13,7 @@ use serde::Serialize;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::change_request::{MAX_BATCH_BYTES, MAX_CHANGES};
-use crate::client::older_release;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::ServerError;
 use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
 
 /// Maximum number of applications in a row of the table.
@@ -26,31 +24,20 @@ pub(super) async fn fetch(
     ctx: &CommandContext,
     request: &ReplacementRequest,
 ) -> Result<ReplacementPlan> {
-    let mut plan = ReplacementPlan { checks_encodings: true, ..ReplacementPlan::default() };
+    let mut plan = ReplacementPlan::default();
     let mut after = String::new();
     loop {
         let path = format!(
             "/quorate/v1/configs/replacement?consistency=linearizable&reveal={}{after}",
             ctx.is_revealed
         );
-        let page: ReplacementPlan = match ctx.server.post_json(&path, request).await {
-            Err(error) if older_release::lacks_route(&error) => {
-                bail!("the server does not support `config replace`: upgrade it")
-            }
-            Err(error) if rejects_inside(&error) => bail!(
-                "the server does not support --inside: upgrade it, or omit the flag and edit those \
-                 values. Nothing was changed"
-            ),
-            page => page?,
-        };
+        let page: ReplacementPlan = ctx.server.post_json(&path, request).await?;
         plan.configs.extend(page.configs);
         plan.unchanged.extend(page.unchanged);
         plan.obstacles.extend(page.obstacles);
         plan.unparsed += page.unparsed;
         plan.encrypted += page.encrypted;
-        plan.checks_encodings &= page.checks_encodings;
-        // Release 0.7.0 does not say whether the user may read everything.
-        plan.is_partial = plan.is_partial.max(Some(page.is_partial.unwrap_or(true)));
+        plan.is_partial = plan.is_partial.max(page.is_partial);
         plan.used_inside.extend(page.used_inside);
         let bytes: usize = plan.configs.iter().map(|it| it.content.len()).sum();
         ensure!(
@@ -64,12 +51,6 @@ pub(super) async fn fetch(
     }
 }
 
-/// Release 0.7.0 names a field that it does not know only in its message.
-fn rejects_inside(error: &anyhow::Error) -> bool {
-    ServerError::of(error)
-        .is_some_and(|it| it.status == 400 && it.message.contains("unknown field `inside`"))
-}
-
 /// Prints what the plan leaves out.
 pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan) {
     for message in &plan.unchanged {
@@ -79,12 +60,6 @@ pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan) {
         if !plan.used_inside.contains(&index) {
             print_error(&format!("warning: {} changes no value", shell::option("--inside", key)));
         }
-    }
-    if !plan.checks_encodings {
-        print_error(
-            "warning: this server is too old to search for the old value in encoded forms: \
-             percent-encoding, XML entities, and the escapes of JSON and properties",
-        );
     }
     // The server names each such file that has the text, unless the file doubles a quote of the text
     // or folds its whitespace.

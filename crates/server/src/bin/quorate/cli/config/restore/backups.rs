@@ -31,8 +31,8 @@ pub(super) enum BackupCandidates {
 /// Reads backups for a restore into one cluster.
 pub(super) struct BackupReader<'a> {
     pub(super) args: &'a ConfigRestoreArgs,
-    /// The server's cluster. Older servers do not report it.
-    pub(super) cluster: Option<HexId>,
+    /// The server's cluster.
+    pub(super) cluster: HexId,
 }
 
 impl BackupReader<'_> {
@@ -60,10 +60,8 @@ impl BackupReader<'_> {
     /// Lists the backups of the only cluster at a destination, or else of the server's cluster.
     async fn scheduled(&self, from: &str) -> Result<Vec<BackupRow>> {
         let mut clusters = source::list(from, &self.args.storage).await?;
-        if let Some(own) = self.cluster.map(|id| id.to_string())
-            && clusters.len() > 1
-            && clusters.iter().any(|it| it.cluster_id.as_ref() == Some(&own))
-        {
+        let own = self.cluster.to_string();
+        if clusters.len() > 1 && clusters.iter().any(|it| it.cluster_id.as_ref() == Some(&own)) {
             print_error(&format!(
                 "using the backups of the server's cluster, {own}; select another with --cluster-id"
             ));
@@ -87,17 +85,13 @@ impl BackupReader<'_> {
         } else {
             ""
         };
-        match self.cluster {
-            Some(own) if own == origin => {}
-            Some(own) => print_error(&format!(
+        let own = self.cluster;
+        if own != origin {
+            print_error(&format!(
                 "warning: the backup is from another cluster: {origin}, but the server is in cluster \
                  {own}{pruning}"
-            )),
-            None => print_error(&format!(
-                "warning: the server is too old to confirm that it is in the backup's cluster, \
-                 {origin}{pruning}"
-            )),
+            ));
         }
-        Ok(LoadedBackup { name, state, is_own: self.cluster == Some(origin) })
+        Ok(LoadedBackup { name, state, is_own: own == origin })
     }
 }

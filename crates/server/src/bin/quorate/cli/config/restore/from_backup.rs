@@ -16,9 +16,7 @@ use quorate::domain::config::restore::leftovers::{NOT_RESTARTED, grays_at};
 use quorate::domain::config::restore::past_state::{
     InvalidTarget, PastState, PastVersion, RestoreTarget,
 };
-use quorate::domain::config::restore::plan::{
-    RestoreChange, RestoreOperation, RestoreScope, invalid_version,
-};
+use quorate::domain::config::restore::plan::{RestoreChange, RestoreScope, invalid_version};
 use quorate::domain::config::restore::version::RestoredVersion;
 use quorate::domain::operation::config_kind::ConfigKind;
 use quorate_core::content::Md5;
@@ -29,7 +27,6 @@ use serde::Serialize;
 
 use super::args::ConfigRestoreArgs;
 use super::backups::{BackupCandidates, BackupReader, LoadedBackup};
-use super::explain_unsupported;
 use crate::cli::config::name_clashes;
 use crate::cli::context::CommandContext;
 use crate::client::current_config::CurrentConfig;
@@ -74,7 +71,8 @@ pub(super) async fn plan(
     // A plan for the present has no changes, and lists what no restore would change.
     let present = RestoreTarget::Revision(Revision(latest.unwrap_or_default()));
     let present = LoadedPlan::from_history(ctx, scope, present).await?.report;
-    let reader = BackupReader { args, cluster: present.cluster_id };
+    let cluster = present.cluster_id.context("the node is not in a cluster yet")?;
+    let reader = BackupReader { args, cluster };
     let (mut plan, earlier) = match (reader.find(from).await?, args.to) {
         (BackupCandidates::File(backup), Some(target)) if ends_before(&backup.state, target) => {
             return plan_after_file(ctx, &backup, target, scope).await;
@@ -240,9 +238,7 @@ impl LoadedPlan {
             RestoreTarget::Revision(revision) => request.revision = Some(revision.0),
             RestoreTarget::Time(time) => request.time = Some(time.0),
         }
-        let report = ctx.server.post_json("/quorate/v1/restore/plan", &request).await;
-        let mut report = report.map_err(explain_unsupported)?;
-        limit_deletions(&mut report, scope);
+        let report = ctx.server.post_json("/quorate/v1/restore/plan", &request).await?;
         Ok(Self { report, ..Self::default() })
     }
 
@@ -381,14 +377,6 @@ impl LoadedPlan {
     }
 }
 
-/// Corrects the plan of an older server, which also deletes what Dubbo publishes.
-fn limit_deletions(report: &mut RestorePlanReport, scope: &RestoreScope) {
-    let kept = report.changes.extract_if(.., |row| {
-        row.change.operation == RestoreOperation::Remove && !scope.deletes(row.name.parts())
-    });
-    report.created_later.extend(kept.map(|row| row.name));
-}
-
 fn to_version(current: &CurrentConfig) -> RestoredVersion {
     let metadata = current.metadata();
     RestoredVersion {
@@ -401,32 +389,5 @@ fn to_version(current: &CurrentConfig) -> RestoredVersion {
         effect: metadata.effect.unwrap_or_default(),
         schema: metadata.schema.unwrap_or_default(),
         encrypted_data_key: metadata.encrypted_data_key.unwrap_or_default(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plan_of_older_server_loses_only_deletions_of_dubbo() {
-        let row = |data_id, operation| RestoreRow {
-            name: (&ResourceName::new("prod", "mapping", data_id)).into(),
-            change: RestoreChange {
-                operation,
-                expected_revision: 1,
-                history_id: None,
-                bytes: 0,
-                fields: Vec::new(),
-            },
-        };
-        let others = || {
-            vec![row("routes.yaml", RestoreOperation::Remove), row("a.B", RestoreOperation::Create)]
-        };
-        let mut report = RestorePlanReport { changes: others(), ..RestorePlanReport::default() };
-        report.changes.push(row("a.Later", RestoreOperation::Remove));
-        limit_deletions(&mut report, &RestoreScope { namespace: None, group: None, prunes: true });
-        assert_eq!(report.changes, others());
-        assert_eq!(report.created_later, [row("a.Later", RestoreOperation::Remove).name]);
     }
 }

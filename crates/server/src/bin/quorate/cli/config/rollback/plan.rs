@@ -150,14 +150,9 @@ async fn entries_of(ctx: &CommandContext, revision: u64) -> Result<(Vec<HistoryR
         let path = format!("/quorate/v1/history?revision={revision}&limit={PAGE_SIZE}{after}");
         let page: HistoryList = ctx.server.get_json(&path).await?;
         total = total.max(page.revision_changes.unwrap_or_default());
-        // Servers before 0.3.0 ignore the `revision` parameter and return every entry, newest
-        // first. So filter here too, and stop at the first older revision.
-        let is_past = page.records.last().is_some_and(|entry| entry.revision < revision);
-        entries.extend(page.records.into_iter().filter(|entry| entry.revision == revision));
-        match page.next {
-            Some(next) if !is_past => after = format!("&after={}", encoded(&next)),
-            Some(_) | None => break,
-        }
+        entries.extend(page.records);
+        let Some(next) = page.next else { break };
+        after = format!("&after={}", encoded(&next));
     }
     entries.reverse();
     Ok((entries, total))

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::terminal::output::{or_dash, plain_text, row, table, yes_or_no};
 
 /// The fields of the contacted node's own status that `--json` prints in addition to the leader's.
-/// Their values are copied unchanged. A field that an older release does not send is null.
+/// Their values are copied unchanged.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct ContactedNode {

@@ -7,7 +7,6 @@ use anyhow::Result;
 use quorate::api::native_types::rollout::RolloutView;
 use serde_json::json;
 
-use super::older_server::{self, NoDryRun};
 use super::plan::PlannedBatch;
 use super::rejection::Refusal;
 use super::report::Verdict;
@@ -18,7 +17,7 @@ use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
 use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, ServerError, parse_response};
+use crate::client::response::{Received, ServerError};
 
 /// The dry runs of one command.
 pub(super) struct Rehearsal<'a> {
@@ -40,13 +39,14 @@ impl Rehearsal<'_> {
     ) -> Result<Verdict> {
         let mut verdict = Verdict { aborted, ..Verdict::default() };
         for batch in batches {
-            let mut refusals = self.check(batch, &mut verdict).await?;
-            if let [whole] = &refusals[..]
-                && self.lists_each_change(batch, whole)
-            {
-                refusals = self.check_each(batch.changes(), whole, &verdict.aborted).await?;
+            let Some(error) = self.check(batch, &mut verdict).await? else { continue };
+            let whole = Refusal { name: None, error };
+            if self.lists_each_change(batch, &whole) {
+                let each = self.check_each(batch.changes(), &whole, &verdict.aborted).await?;
+                verdict.refusals.extend(each);
+            } else {
+                verdict.refusals.push(whole);
             }
-            verdict.refusals.extend(refusals);
         }
         if verdict.refusals.is_empty() {
             verdict.refusals = self.check_aborts(&verdict.aborted, batches.is_empty()).await?;
@@ -59,15 +59,18 @@ impl Rehearsal<'_> {
         Ok(verdict)
     }
 
-    /// Returns the rejections of a batch that would remain after the aborts.
-    async fn check(&self, batch: &PlannedBatch<'_>, verdict: &mut Verdict) -> Result<Vec<Refusal>> {
+    /// Returns the rejection of a batch, unless the aborts would remove its cause.
+    async fn check(
+        &self,
+        batch: &PlannedBatch<'_>,
+        verdict: &mut Verdict,
+    ) -> Result<Option<ServerError>> {
         let mut request =
             BatchRequest { batch, flags: self.flags, is_dry_run: true, attaches: true };
         let mut result = request.send(self.ctx).await;
-        let is_aborted = |error: &ServerError| match error.detail("rollout") {
-            Some(id) => id.parse().is_ok_and(|id| verdict.aborted.contains(&id)),
-            // An older server does not name the rollout of a conflict.
-            None => !verdict.aborted.is_empty(),
+        let is_aborted = |error: &ServerError| {
+            let id = error.detail("rollout").and_then(|id| id.parse().ok());
+            id.is_some_and(|id| verdict.aborted.contains(&id))
         };
         let meets_aborted_rollout = match &result {
             Ok(accepted) => {
@@ -82,22 +85,20 @@ impl Rehearsal<'_> {
             request.attaches = false;
             result = request.send(self.ctx).await;
         }
-        let mut refusals = match result {
+        let error = match result {
             Ok(accepted) => {
                 // Spare the rollout that already has these changes.
                 verdict.aborted.retain(|id| Some(*id) != accepted.rollout());
                 verdict.notes.extend(accepted.notes(batch, self.flags, true));
-                return Ok(Vec::new());
+                return Ok(None);
             }
-            Err(error) if error.is::<NoDryRun>() => older_server::rehearse(self.ctx, batch).await?,
             Err(error) => match ServerError::of(&error).filter(|it| is_rejection(it)) {
-                Some(error) => vec![Refusal { name: None, error: error.clone() }],
+                Some(error) => error.clone(),
                 None => return Err(error),
             },
         };
         // The server reports a lock only if nothing else blocks the change.
-        refusals.retain(|it| it.error.code != "in_rollout" || !is_aborted(&it.error));
-        Ok(refusals)
+        Ok(Some(error).filter(|it| it.code != "in_rollout" || !is_aborted(it)))
     }
 
     /// Returns whether to check the changes of a rejected batch one by one. Like a write, a dry run
@@ -108,7 +109,6 @@ impl Rehearsal<'_> {
         self.is_dry_run
             && !self.flags.is_requested()
             && !batch.changes().is_empty()
-            && whole.name.is_none()
             && !may_write_nothing
     }
 
@@ -128,7 +128,7 @@ impl Rehearsal<'_> {
         for change in changes {
             let mut verdict = Verdict { aborted: aborted.clone(), ..Verdict::default() };
             let batch = PlannedBatch::Configs(slice::from_ref(change));
-            for Refusal { error, .. } in self.check(&batch, &mut verdict).await? {
+            if let Some(error) = self.check(&batch, &mut verdict).await? {
                 let is_count = error.detail("limit").is_some_and(|limit| limit != "size");
                 if !(frees_capacity && is_count) {
                     refusals.push(Refusal { name: Some(change.name()), error });
@@ -149,11 +149,7 @@ impl Rehearsal<'_> {
         writes_nothing: bool,
     ) -> Result<Vec<Refusal>> {
         for row in ids.iter().filter_map(|id| self.open.first_change_of(*id)) {
-            let may_abort = match row.may_abort {
-                Some(may_abort) => may_abort,
-                None => older_server::may_abort(self.ctx, row.rollout).await?,
-            };
-            if may_abort {
+            if row.may_abort == Some(true) {
                 continue;
             }
             // Without a batch, nothing has shown yet whether the user may only read.
@@ -192,11 +188,7 @@ pub(in crate::cli) async fn check_revert(
     id: u64,
 ) -> Result<Received<RolloutView>> {
     let path = format!("{ROLLOUTS_PATH}/{id}/revert");
-    match older_server::post(ctx, &path, json!({"reason": ctx.note, "dryRun": true})).await {
-        Ok(response) => Ok(parse_response(&response)?),
-        Err(error) if error.is::<NoDryRun>() => older_server::check_revert(ctx, id).await,
-        Err(error) => Err(error),
-    }
+    ctx.server.post_json(&path, &json!({"reason": ctx.note, "dryRun": true})).await
 }
 
 fn preview_warning(denial: &Refusal, batches: &[PlannedBatch<'_>]) -> String {

@@ -71,10 +71,6 @@ pub(super) fn add_next_step(
 
 /// Describes what the policy requires, if a rollout would satisfy it.
 fn policy_requirement(error: &ServerError) -> Option<String> {
-    if error.code == "approval_required" && error.details.is_empty() {
-        // The fallback for an older server's dry run has only the description.
-        return Some(error.message.clone());
-    }
     let parts = ["namespace", "group", "dataId"].map(|name| error.detail(name));
     let config = parts.into_iter().collect::<Option<Vec<_>>>()?.join("/");
     let need = match error.code.as_str() {

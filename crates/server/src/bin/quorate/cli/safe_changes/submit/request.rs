@@ -1,11 +1,10 @@
 //! Sends one batch to the route that the flags select, as a dry run or for real.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use quorate::api::native_types::config::ChangesResult;
 use quorate::api::native_types::rollout::RolloutView;
 use serde_json::{Value, json};
 
-use super::older_server;
 use super::plan::{BuildingRoute, PlannedBatch};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
@@ -55,7 +54,6 @@ impl Accepted {
     ) -> Vec<String> {
         let (warnings, approvals) = match self {
             Self::Result(result) => {
-                // An older server does not report the approvals of a restore's rollout.
                 let is_direct =
                     result.reverted_rollout.is_some() || !is_dry_run && result.rollout.is_none();
                 (&result.warnings, result.required_approvals.or(is_direct.then_some(0)))
@@ -128,7 +126,7 @@ impl BatchRequest<'_> {
         set(&mut body, "emergency", ctx.emergency.as_deref());
         set_flag(&mut body, "requestApproval", flags.request_approval);
         set_flag(&mut body, "dryRun", self.is_dry_run);
-        let result = parse_response(&older_server::post(ctx, path, body).await?)?;
+        let result = ctx.server.post_json(path, &body).await?;
         if !self.is_dry_run {
             for publish in self.batch.changes().iter().filter_map(ConfigChange::as_publish) {
                 seen_namespaces::note(&publish.name.namespace);
@@ -150,22 +148,16 @@ impl BatchRequest<'_> {
         set(&mut body, "reason", ctx.note.as_deref());
         set_flag(&mut body, "attach", self.attaches);
         set_flag(&mut body, "dryRun", self.is_dry_run);
-        let mut response = older_server::post(ctx, ROLLOUTS_PATH, body).await?;
+        let mut response = ctx.server.post(ROLLOUTS_PATH, &body).await?;
         let is_new = response.status == 201;
-        match response.status {
-            201 => response.status = 200,
-            404 => bail!(
-                "the server does not support rollouts: upgrade it, or omit --request-approval, \
-                 --rollout and --at"
-            ),
-            _ => {}
+        if is_new {
+            response.status = 200;
         }
         Ok(Accepted::Rollout { view: Box::new(parse_response(&response)?), is_new })
     }
 }
 
-/// Adds a field that has a value. Older servers reject a field that they do not know, even if it is
-/// null.
+/// Adds a field that has a value.
 fn set(body: &mut Value, name: &str, value: Option<impl Into<Value>>) {
     if let (Some(fields), Some(value)) = (body.as_object_mut(), value) {
         fields.insert(name.to_owned(), value.into());

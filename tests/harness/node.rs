@@ -55,7 +55,7 @@ impl Options {
     /// the leader.
     #[must_use]
     pub(crate) fn stable_leader(self) -> Self {
-        self.with("--election-min", "2s").with("--election-max", "4s")
+        self.with("--raft-election-min", "2s").with("--raft-election-max", "4s")
     }
 
     /// Lengthens the write deadline, for tests in which no write may fail. On a busy machine a
@@ -68,7 +68,7 @@ impl Options {
     /// Uses log segments of the size that the server uses by default.
     #[must_use]
     pub(crate) fn full_size_segments(self) -> Self {
-        self.with("--segment-bytes", "64MiB")
+        self.with("--raft-segment-bytes", "64MiB")
     }
 
     /// Returns options that take a snapshot every 256 KiB and retain little of the log.
@@ -76,8 +76,8 @@ impl Options {
     pub(crate) fn small_log() -> Self {
         Self::default()
             .with("--snapshot-every-bytes", "262144")
-            .with("--log-keep-bytes", "131072")
-            .with("--segment-bytes", "262144")
+            .with("--raft-log-keep-bytes", "131072")
+            .with("--raft-segment-bytes", "262144")
     }
 }
 
@@ -160,7 +160,7 @@ impl Node {
         }
         flags.extend(options.flags.iter().cloned());
         if !flags.iter().any(|flag| flag.contains("segment-bytes")) {
-            flags.extend(["--segment-bytes".to_owned(), SEGMENT_BYTES.to_string()]);
+            flags.extend(["--raft-segment-bytes".to_owned(), SEGMENT_BYTES.to_string()]);
         }
         // `.ci/full arm64` sets this variable to a script that runs the server in an emulator.
         let binary = std::env::var_os("QUORATE_TEST_SERVER")

@@ -217,7 +217,7 @@ async fn login_succeeds_after_temporary_lockout_has_ended() {
 #[ignore = "clients: downloads OpenLDAP"]
 async fn restarted_node_rechecks_token_on_first_use() {
     let slapd = Slapd::start(&ada_and_bob()).await;
-    let mut cluster = slapd.node(&[("--ldap-ask-every", "24h")], OPS_MAPPING).await;
+    let mut cluster = slapd.node(&[("--ldap-revalidate-interval", "24h")], OPS_MAPPING).await;
     let token = token(&cluster, "ada").await;
     cluster.node(0).stop().await;
     slapd.replace(ADA, "pwdAccountLockedTime", &["000001010000Z"]).await;

@@ -232,7 +232,7 @@ pub(crate) async fn wait_until_denied(auth_cluster: &AuthCluster, token: &str) {
 
 #[tokio::test]
 async fn login_is_revoked_when_provider_removes_user() {
-    let options = Options::default().with("--issuer-ask-every", "1s");
+    let options = Options::default().with("--issuer-revalidate-interval", "1s");
     let mut auth_cluster = AuthCluster::start_with(1, options).await;
     let issuer = MockProvider::start(false).await;
     let added = issuer.add_to(&auth_cluster, "sso").await;

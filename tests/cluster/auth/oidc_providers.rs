@@ -147,7 +147,7 @@ async fn group_overage_is_named_for_bearer_tokens() {
 
 #[tokio::test]
 async fn entra_login_failures_name_their_cause() {
-    let options = Options::default().with("--issuer-ask-every", "1s");
+    let options = Options::default().with("--issuer-revalidate-interval", "1s");
     let auth_cluster = AuthCluster::start_with(1, options).await;
     let provider = MockProvider::start(false).await;
     provider.add_to(&auth_cluster, "sso").await;

@@ -236,8 +236,8 @@ async fn history_bounds(
 fn short_log() -> Options {
     Options::default()
         .with("--snapshot-every-bytes", "8388608")
-        .with("--log-keep-bytes", "1048576")
-        .with("--segment-bytes", "4194304")
+        .with("--raft-log-keep-bytes", "1048576")
+        .with("--raft-segment-bytes", "4194304")
 }
 
 #[tokio::test]

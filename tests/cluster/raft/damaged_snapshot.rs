@@ -71,7 +71,7 @@ async fn follower_catches_up_when_snapshot_of_leader_is_damaged() {
 #[tokio::test]
 async fn follower_catches_up_when_snapshot_is_damaged_during_transfer() {
     // Only the backups take snapshots, so no later one replaces the damaged file.
-    let options = Options::default().with("--log-keep-bytes", "131072").stable_leader();
+    let options = Options::default().with("--raft-log-keep-bytes", "131072").stable_leader();
     let mut cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
     let home = tempfile::tempdir().unwrap();

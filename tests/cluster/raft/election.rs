@@ -60,9 +60,9 @@ fn common_term(states: &[RaftState]) -> Option<u64> {
 async fn four_voters_elect_one_leader_per_term() {
     // Nearly equal election timeouts make nodes campaign before they hear from each other.
     let options = Options::default()
-        .with("--heartbeat", "100ms")
-        .with("--election-min", "300ms")
-        .with("--election-max", "310ms");
+        .with("--raft-heartbeat", "100ms")
+        .with("--raft-election-min", "300ms")
+        .with("--raft-election-max", "310ms");
     let mut cluster = Cluster::start_with(4, &options).await;
     let leaders = LeadersByTerm::default();
     let mut term = leaders.wait_for_leader(&cluster, 0).await;

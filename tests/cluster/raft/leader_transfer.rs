@@ -20,7 +20,8 @@ struct Degraded {
 /// Kills the follower with the higher node ID, which wins a tie between equally long logs. The long
 /// election timeouts keep an election from hiding a failed transfer.
 async fn degraded() -> Degraded {
-    let options = Options::default().with("--election-min", "4s").with("--election-max", "8s");
+    let options =
+        Options::default().with("--raft-election-min", "4s").with("--raft-election-max", "8s");
     let mut cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
     cluster.wait_converged().await;

@@ -16,8 +16,8 @@ const OBSERVATION_PERIOD: Duration = Duration::from_secs(2);
 fn options() -> Options {
     Options::default()
         .long_write_deadline()
-        .with("--election-min", "1s")
-        .with("--election-max", "2s")
+        .with("--raft-election-min", "1s")
+        .with("--raft-election-max", "2s")
 }
 
 /// Copies the data directory of a running node, as a snapshot of its disk does.

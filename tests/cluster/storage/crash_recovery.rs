@@ -19,8 +19,8 @@ const CRASH_TIMEOUT: Duration = Duration::from_mins(2);
 fn tiny_log() -> Options {
     Options::default()
         .with("--snapshot-every-bytes", "32768")
-        .with("--log-keep-bytes", "16384")
-        .with("--segment-bytes", "65536")
+        .with("--raft-log-keep-bytes", "16384")
+        .with("--raft-segment-bytes", "65536")
 }
 
 /// Waits for the injected crash, checks the data directory, and restarts the node.

@@ -82,7 +82,8 @@ async fn fill(client: &Client, content_bytes: usize, batch: usize) {
 
 async fn recover_at_quota(limit: u64, content_bytes: usize, batch: usize) {
     let options = Options::default().stable_leader().long_write_deadline();
-    let options = options.with("--log-keep-bytes", "1MiB").with("--segment-bytes", "8MiB");
+    let options =
+        options.with("--raft-log-keep-bytes", "1MiB").with("--raft-segment-bytes", "8MiB");
     let mut cluster = Cluster::prepare(3, &options).await;
     (0..3).for_each(|at| cluster.node(at).set_wrapper(memory_cap(limit)));
     if let Ok(binary) = std::env::var("QUORATE_BINARY") {

@@ -175,7 +175,7 @@ impl Slapd {
             .with("--first-password-file", self.write("local-password", "local"))
             .with("--issuer-ca-file", fixture("ca.pem"))
             .with("--ldap-url", self.plain.clone())
-            .with("--ldap-ask-every", "1s")
+            .with("--ldap-revalidate-interval", "1s")
             .with("--ldap-base", SUFFIX)
             .with("--ldap-bind", format!("cn=reader,{SUFFIX}"))
             .with("--ldap-password-file", self.home.path().join("bind-password").to_str().unwrap());

@@ -58,7 +58,7 @@ async fn rotate_with_crashes(cluster: &mut Cluster, key: &str, points: CrashPoin
 
 async fn enable_and_rotate(enabling: CrashPoints, rotating: CrashPoints) {
     // The segments are too large to fill, so that only the key change reaches the failpoints.
-    let options = Options::default().with("--segment-bytes", "4194304");
+    let options = Options::default().with("--raft-segment-bytes", "4194304");
     let mut cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
     publish_markers(cluster.client(0)).await;

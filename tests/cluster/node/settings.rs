@@ -11,8 +11,8 @@ use crate::harness::{
     Client, Cluster, Key, Options, QUORATE, READY_TIMEOUT, free_addresses, wait_until, within,
 };
 
-/// Runs `quorate serve` with invalid arguments, and returns its stderr.
-async fn startup_error(arguments: &[&str]) -> String {
+/// Runs `quorate serve` with invalid settings, and returns its stderr.
+async fn startup_error(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let data = directory.path().join("data");
     let output = Command::new(QUORATE)
@@ -20,6 +20,7 @@ async fn startup_error(arguments: &[&str]) -> String {
         .arg("--data-dir")
         .arg(&data)
         .args(arguments)
+        .envs(variables.iter().copied())
         .current_dir(directory.path())
         .kill_on_drop(true)
         .output();
@@ -32,7 +33,7 @@ async fn startup_error(arguments: &[&str]) -> String {
 
 /// Asserts that startup fails with an error that contains every string in `expected`.
 async fn assert_startup_error(arguments: &[&str], expected: &[&str]) {
-    let stderr = startup_error(arguments).await;
+    let stderr = startup_error(arguments, &[]).await;
     for name in expected {
         assert!(stderr.contains(name), "{arguments:?}: no {name} in:\n{stderr}");
     }
@@ -104,6 +105,24 @@ async fn settings_file_rejects_unknown_key() {
     std::fs::write(&file, "http_listen = \"127.0.0.1:0\"\nhtpp_listen = \"typo\"\n").unwrap();
     assert_startup_error(&["--config", file.to_str().unwrap()], &["htpp_listen"]).await;
     assert_startup_error(&["--config", "no/such/file.toml"], &["no/such/file.toml"]).await;
+}
+
+#[tokio::test]
+async fn removed_variable_prevents_startup() {
+    let arguments = ["--http-listen", "127.0.0.1:0"];
+    let stderr = startup_error(&arguments, &[("QUORATE_ELECTION_MIN", "500ms")]).await;
+    let expected = "QUORATE_ELECTION_MIN: this variable was removed; rename it to \
+                    QUORATE_RAFT_ELECTION_MIN";
+    assert!(stderr.contains(expected), "{stderr}");
+}
+
+#[tokio::test]
+async fn unknown_or_empty_removed_variable_only_warns() {
+    let options = Options::default().env("QUORATE_HTTP_LISTN", "x").env("QUORATE_HEARTBEAT", "");
+    let cluster = Cluster::start_standalone(&options).await;
+    for hint in ["did you mean QUORATE_HTTP_LISTEN?", "did you mean QUORATE_RAFT_HEARTBEAT?"] {
+        wait_until(hint, READY_TIMEOUT, async || cluster.nodes()[0].log().find(hint)).await;
+    }
 }
 
 #[tokio::test]

@@ -266,7 +266,8 @@ fn node_settings(
         snapshot_threshold_bytes: raft.snapshot_every_bytes,
         snapshot_interval: raft.snapshot_every,
         log_keep_bytes: raft.log_keep_bytes,
-        segment_bytes: u32::try_from(raft.segment_bytes).context("segment_bytes is too large")?,
+        segment_bytes: u32::try_from(raft.segment_bytes)
+            .context("raft_segment_bytes is too large")?,
         wall_clock: WallClock::new(clock::system_ms),
         orphan_protect_percent: settings.limits.held_back_percent,
         host: Host::default(),

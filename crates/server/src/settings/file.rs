@@ -180,8 +180,9 @@ mod tests {
 
     #[track_caller]
     fn assert_suggestion(line: &str, expected: &str) {
-        let written =
-            read_bytes(format!("log_format = \"json\"\n{line}\nheartbeat = \"1s\"\n").as_bytes());
+        let written = read_bytes(
+            format!("log_format = \"json\"\n{line}\nraft_heartbeat = \"1s\"\n").as_bytes(),
+        );
         assert_eq!(written.errors, [format!("FILE, line 2: {expected}")], "{line}");
         // The surrounding lines are still parsed.
         assert_eq!(written.table.len(), 2, "{line}: {:?}", written.table);
@@ -207,12 +208,12 @@ mod tests {
             "put the value in quotes: data_dir = \"/var/lib/quorate\"",
         );
         assert_suggestion(
-            "election_min = 400ms",
-            "put the value in quotes: election_min = \"400ms\"",
+            "raft_election_min = 400ms",
+            "put the value in quotes: raft_election_min = \"400ms\"",
         );
         assert_suggestion(
-            "segment_bytes = 64MiB",
-            "put the value in quotes: segment_bytes = \"64MiB\"",
+            "raft_segment_bytes = 64MiB",
+            "put the value in quotes: raft_segment_bytes = \"64MiB\"",
         );
         assert_suggestion(
             "peers = a:7848,b:7848",

@@ -35,7 +35,7 @@ pub(super) struct SettingsReader {
 impl SettingsReader {
     pub(super) fn new(mut raw: RawSettings) -> Self {
         let errors = raw.take_errors();
-        let invalid = raw.unparsed().collect();
+        let invalid = raw.unreadable().collect();
         Self { raw, errors, invalid, names: SettingNames::default() }
     }
 

@@ -14,16 +14,16 @@ pub use self::catalog::{SETTINGS, Setting};
 use self::spelling::is_similar;
 use super::file::{self, FileSettings, UnparsedKeys};
 
-/// Renamed settings, as (former key, former flag, current key). The former names still work, but
-/// are hidden from the help.
-const RENAMED: &[(&str, &str, &str)] = &[
-    ("heartbeat", "heartbeat", "raft_heartbeat"),
-    ("election_min", "election-min", "raft_election_min"),
-    ("election_max", "election-max", "raft_election_max"),
-    ("log_keep_bytes", "log-keep-bytes", "raft_log_keep_bytes"),
-    ("segment_bytes", "segment-bytes", "raft_segment_bytes"),
-    ("issuer_ask_every", "issuer-ask-every", "issuer_revalidate_interval"),
-    ("ldap_ask_every", "ldap-ask-every", "ldap_revalidate_interval"),
+/// Removed keys, each with its replacement. Their variables are errors, because a node that ignored
+/// one would run with a default that the operator did not choose.
+const REMOVED: [(&str, &str); 7] = [
+    ("heartbeat", "raft_heartbeat"),
+    ("election_min", "raft_election_min"),
+    ("election_max", "raft_election_max"),
+    ("log_keep_bytes", "raft_log_keep_bytes"),
+    ("segment_bytes", "raft_segment_bytes"),
+    ("issuer_ask_every", "issuer_revalidate_interval"),
+    ("ldap_ask_every", "ldap_revalidate_interval"),
 ];
 
 impl Setting {
@@ -44,22 +44,16 @@ impl Setting {
         lines
     }
 
-    /// Returns the setting's key in earlier releases, if it was renamed.
-    pub(crate) fn former(&self) -> Option<&'static str> {
-        RENAMED.iter().find(|(.., key)| *key == self.key).map(|(former, ..)| *former)
+    fn find(key: &str) -> Option<&'static Self> {
+        SETTINGS.iter().find(|setting| setting.key == key)
     }
 
-    /// Returns the setting's flag in earlier releases, if it was renamed.
-    pub fn former_flag(&self) -> Option<&'static str> {
-        RENAMED.iter().find(|(.., key)| *key == self.key).map(|(_, flag, _)| *flag)
-    }
-
-    /// Finds a setting by its current or former key. Also returns the key that matched.
-    fn find(key: &str) -> Option<(&'static Self, &'static str)> {
-        SETTINGS.iter().find_map(|setting| {
-            let keys = std::iter::once(setting.key).chain(setting.former());
-            Some((setting, keys.into_iter().find(|known| *known == key)?))
-        })
+    /// Returns the setting that the user probably meant by an unknown key.
+    fn suggest(written: &str) -> Option<&'static Self> {
+        match REMOVED.iter().find(|(removed, _)| removed.eq_ignore_ascii_case(written)) {
+            Some((_, replacement)) => Self::find(replacement),
+            None => SETTINGS.iter().find(|setting| is_similar(written, setting.key)),
+        }
     }
 }
 
@@ -87,20 +81,16 @@ const NON_SETTING_VARIABLES: [&str; 12] = [
 pub(crate) fn unknown_variables(
     variables: impl Iterator<Item = (String, String)>,
 ) -> Vec<(String, Option<&'static str>)> {
-    let names = |it: &Setting| it.former().map(env_name).into_iter().chain([it.env.to_owned()]);
     let is_known = |name: &str| {
-        NON_SETTING_VARIABLES.contains(&name)
-            || SETTINGS.iter().any(|it| names(it).any(|known| known == name))
+        NON_SETTING_VARIABLES.contains(&name) || SETTINGS.iter().any(|it| it.env == name)
     };
-    let near =
-        |name: &str| SETTINGS.iter().find(|it| names(it).any(|known| is_similar(name, &known)));
     let own = variables.filter(|(name, _)| name.starts_with(&env_name("")));
     let unknown =
         own.filter(|(name, value)| !is_known(name) && !is_kubernetes_variable(name, value));
     unknown
         .map(|(name, _)| {
             let suggestion = listen_setting_for_port(&name)
-                .or_else(|| near(&name))
+                .or_else(|| Setting::suggest(name.strip_prefix(&env_name(""))?))
                 .or_else(|| setting_with_common_prefix(&name));
             (name, suggestion.map(|it| it.env))
         })
@@ -139,7 +129,7 @@ fn setting_with_common_prefix(name: &str) -> Option<&'static Setting> {
 
 /// Returns the default value of a setting as text.
 pub fn default_value(key: &str) -> &'static str {
-    SETTINGS.iter().find(|setting| setting.key == key).map_or("", |setting| setting.default)
+    Setting::find(key).map_or("", |setting| setting.default)
 }
 
 /// Source of a setting's value.
@@ -154,8 +144,6 @@ enum Source {
 struct RawValue {
     text: String,
     source: Source,
-    /// The key under which the user set the value: the setting's current key or its former one.
-    key: &'static str,
 }
 
 /// Raw values by key. Flags override environment variables, which override the file.
@@ -165,32 +153,40 @@ pub struct RawSettings {
     errors: Vec<String>,
     /// Keys that may be set in unparsed parts of the file.
     unparsed: Option<UnparsedKeys>,
+    /// Keys that the user tried to set with a removed variable.
+    misnamed: Vec<&'static str>,
 }
 
 impl RawSettings {
     /// Collects values from the three sources. An empty environment variable counts as unset.
     /// Unknown `QUORATE_` variables are not errors, because Kubernetes injects such variables for a
-    /// Service named `quorate`.
+    /// Service named `quorate`. Only the variables of removed settings are.
     pub fn collect(
         flags: impl Fn(&Setting) -> Option<String>,
         environment: impl Fn(&str) -> Option<String>,
         file: Option<&Path>,
     ) -> Self {
+        let variable = |name: &str| environment(name).filter(|text| !text.is_empty());
         let mut settings = Self::default();
         if let Some(path) = file {
             settings.read_file(path);
         }
         for setting in SETTINGS {
-            for key in setting.former().into_iter().chain([setting.key]) {
-                let text = environment(&env_name(key)).filter(|text| !text.is_empty());
-                if let Some(text) = text {
-                    let source = Source::Environment;
-                    settings.values.insert(setting.key, RawValue { text, source, key });
-                }
+            if let Some(text) = variable(setting.env) {
+                settings.values.insert(setting.key, RawValue { text, source: Source::Environment });
             }
             if let Some(text) = flags(setting) {
-                let source = Source::Flag;
-                settings.values.insert(setting.key, RawValue { text, source, key: setting.key });
+                settings.values.insert(setting.key, RawValue { text, source: Source::Flag });
+            }
+        }
+        for (removed, key) in REMOVED {
+            let name = env_name(removed);
+            if variable(&name).is_some() {
+                let replacement = env_name(key);
+                let error =
+                    format!("{name}: this variable was removed; rename it to {replacement}");
+                settings.errors.push(error);
+                settings.misnamed.push(key);
             }
         }
         settings
@@ -202,11 +198,11 @@ impl RawSettings {
         self.errors.extend(errors);
         self.unparsed = Some(unparsed);
         for (key, value) in table {
-            let Some((setting, known)) = Setting::find(&key) else {
+            let Some(setting) = Setting::find(&key) else {
                 let advice = if value.is_table() {
                     format!("sections are not supported; remove the line [{key}]")
                 } else {
-                    let near = SETTINGS.iter().find(|setting| is_similar(&key, setting.key));
+                    let near = Setting::suggest(&key);
                     let advice = near.map(|near| format!("; did you mean {}?", near.key));
                     format!("unknown setting{}", advice.unwrap_or_default())
                 };
@@ -216,7 +212,7 @@ impl RawSettings {
             let source = Source::File(shown.to_string());
             match toml_to_string(value) {
                 Some(text) => {
-                    self.values.insert(setting.key, RawValue { text, source, key: known });
+                    self.values.insert(setting.key, RawValue { text, source });
                 }
                 None => self.errors.push(format!(
                     "{key} in {shown}: expected a string, an integer, a boolean or a list of \
@@ -229,7 +225,7 @@ impl RawSettings {
     /// Removes and returns the value of `key`, as (name, value). The name is the flag, environment
     /// variable or file key with which the user set it.
     pub(crate) fn take(&mut self, key: &'static str) -> Option<(String, String)> {
-        let RawValue { text, source, key } = self.values.remove(key)?;
+        let RawValue { text, source } = self.values.remove(key)?;
         Some((source_name(key, &source), text))
     }
 
@@ -238,15 +234,12 @@ impl RawSettings {
         std::mem::take(&mut self.errors)
     }
 
-    /// Returns the keys that are unset but may appear in unparsed parts of the file.
-    pub(crate) fn unparsed(&self) -> impl Iterator<Item = &'static str> {
-        let hidden = SETTINGS.iter().filter(|setting| {
-            let mut keys = setting.former().into_iter().chain([setting.key]);
-            let unparsed = self.unparsed.as_ref();
-            unparsed.is_some_and(|unparsed| keys.any(|key| unparsed.may_contain(key)))
-                && !self.values.contains_key(setting.key)
-        });
-        hidden.map(|setting| setting.key)
+    /// Returns the keys that are unset, but that the user may have tried to set: in unparsed parts of
+    /// the file, or with a removed variable.
+    pub(crate) fn unreadable(&self) -> impl Iterator<Item = &'static str> {
+        let is_unparsed = |key| self.unparsed.as_ref().is_some_and(|it| it.may_contain(key));
+        let unset = SETTINGS.iter().map(|it| it.key).filter(|key| !self.values.contains_key(key));
+        unset.filter(move |key| is_unparsed(key) || self.misnamed.contains(key))
     }
 
     /// Returns the keys whose values [`Self::take`] has not removed.

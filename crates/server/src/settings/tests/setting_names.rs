@@ -1,20 +1,52 @@
-//! Tests of renamed and misspelled setting names.
+//! Tests of removed and misspelled setting names.
 
 use super::*;
 
+fn errors(raw: RawSettings) -> Vec<String> {
+    Settings::from_raw(raw).err().map(|SettingsErrors(lines)| lines).unwrap_or_default()
+}
+
 #[test]
-fn renamed_settings_keep_old_names() {
-    let file = secret_file(b"segment_bytes = \"1MiB\"\nlog_keep_bytes = \"x\"");
-    let environment = [("QUORATE_HEARTBEAT", "50ms"), ("QUORATE_ELECTION_MIN", "300ms")];
-    let mut reader = SettingsReader::new(gather(&[], &environment, Some(file.path())));
-    let raft = RaftSettings::read(&mut reader);
-    assert_eq!((raft.heartbeat, raft.segment_bytes), (Duration::from_millis(50), 1 << 20));
-    assert_eq!(raft.election_min, Duration::from_millis(300));
-    assert!(reader.errors[0].starts_with("log_keep_bytes in "), "{:?}", reader.errors);
-    // The current name takes precedence.
-    let both = [("QUORATE_HEARTBEAT", "50ms"), ("QUORATE_RAFT_HEARTBEAT", "60ms")];
-    let config = Settings::from_raw(gather(&[], &both, None)).unwrap();
-    assert_eq!(config.raft.heartbeat, Duration::from_millis(60));
+fn removed_variable_fails_and_names_its_replacement() {
+    for (removed, replacement, value) in [
+        ("QUORATE_HEARTBEAT", "QUORATE_RAFT_HEARTBEAT", "50ms"),
+        ("QUORATE_ELECTION_MIN", "QUORATE_RAFT_ELECTION_MIN", "500ms"),
+        ("QUORATE_ELECTION_MAX", "QUORATE_RAFT_ELECTION_MAX", "2s"),
+        ("QUORATE_LOG_KEEP_BYTES", "QUORATE_RAFT_LOG_KEEP_BYTES", "1MiB"),
+        ("QUORATE_SEGMENT_BYTES", "QUORATE_RAFT_SEGMENT_BYTES", "1MiB"),
+        ("QUORATE_ISSUER_ASK_EVERY", "QUORATE_ISSUER_REVALIDATE_INTERVAL", "1m"),
+        ("QUORATE_LDAP_ASK_EVERY", "QUORATE_LDAP_REVALIDATE_INTERVAL", "1m"),
+    ] {
+        let errors = |environment: &[_]| errors(gather(&[], environment, None));
+        let expected =
+            [format!("{removed}: this variable was removed; rename it to {replacement}")];
+        assert_eq!(errors(&[(removed, value)]), expected);
+        assert_eq!(errors(&[(removed, value), (replacement, value)]), expected);
+        // Compose passes an empty value for a variable that the shell has not set.
+        assert_eq!(errors(&[(removed, ""), (replacement, value)]), [""; 0]);
+    }
+}
+
+#[test]
+fn removed_variable_causes_no_error_about_the_default() {
+    let flags = [("raft-election-min", "2s")];
+    assert_eq!(errors(gather(&flags, &[], None)).len(), 1, "the default maximum is lower");
+    let errors = errors(gather(&flags, &[("QUORATE_ELECTION_MAX", "4s")], None));
+    assert!(matches!(&errors[..], [it] if it.starts_with("QUORATE_ELECTION_MAX")), "{errors:?}");
+}
+
+#[test]
+fn unknown_file_key_fails_with_a_suggestion() {
+    for (key, suggestion) in [
+        ("heartbeat", "raft_heartbeat"),
+        ("ldap_ask_every", "ldap_revalidate_interval"),
+        ("htpp_listen", "http_listen"),
+    ] {
+        let file = secret_file(format!("{key} = \"1s\"").as_bytes());
+        let path = file.path().display();
+        let expected = format!("{key} in {path}: unknown setting; did you mean {suggestion}?");
+        assert_eq!(errors(gather(&[], &[], Some(file.path()))), [expected]);
+    }
 }
 
 #[test]
@@ -29,14 +61,14 @@ fn misspelled_variable_is_distinguished_from_unrelated_ones() {
         ("QUORATE_LOG_LEVEL", Some("QUORATE_LOG")),
         ("QUORATE_TRUSTED_PROXY", Some("QUORATE_TRUSTED_PROXIES")),
         ("QUORATE_CONTEXT", Some("QUORATE_CONTEXT_PATH")),
-        ("QUORATE_SEGMENT_BYTE", Some("QUORATE_RAFT_SEGMENT_BYTES")),
+        ("QUORATE_SEGMENT_BYTES", Some("QUORATE_RAFT_SEGMENT_BYTES")),
         ("QUORATE_XYZ", None),
     ] {
         assert_eq!(unknown(&[name]), [(name.to_owned(), suggestion)]);
     }
     let fine = [
         "QUORATE_HTTP_LISTEN",
-        "QUORATE_HEARTBEAT",
+        "QUORATE_RAFT_HEARTBEAT",
         "QUORATE_PORT",
         "QUORATE_PORT_8848_TCP_ADDR",
         "QUORATE_SERVICE_HOST",

@@ -207,8 +207,6 @@ fn restore_spellings_parse_alike() {
             "restore f --data-dir d --encryption-key-file k --json",
             "backup --encryption-key-file k --json restore f --data-dir d",
         ),
-        ("serve --ldap-ask-every 1m", "serve --ldap-revalidate-interval 1m"),
-        ("serve --issuer-ask-every 1m", "serve --issuer-revalidate-interval 1m"),
     ] {
         assert_eq!(parsed(other), parsed(usual));
     }

@@ -107,7 +107,6 @@ fn flag(setting: &Setting) -> Arg {
     }
     let argument = Arg::new(*key)
         .long(*flag)
-        .aliases(setting.former_flag())
         .allow_hyphen_values(false)
         .help_heading(section.heading())
         .hide_short_help(!COMMON_SETTINGS.contains(key))

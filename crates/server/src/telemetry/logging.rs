@@ -11,8 +11,8 @@ use prometheus_client::metrics::counter::Counter;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
+use super::client_log;
 use super::output_queue::OutputQueue;
-use super::{client_log, legacy_targets};
 
 /// Targets that are disabled unless the filter names them. The client log and the persistence trace
 /// write a line per request, so a global level does not enable them.
@@ -220,7 +220,7 @@ fn filter(settings: &str, overrides: &BTreeMap<&'static str, LevelFilter>) -> St
     let off = OFF_UNLESS_NAMED.iter().map(|module| format!("{module}=off,"));
     let overrides = overrides.iter().map(|(module, level)| format!(",{module}={level}"));
     let settings = format!("{}{settings}", openraft_default(settings));
-    legacy_targets::translate(&off.chain([settings]).chain(overrides).collect::<String>())
+    off.chain([settings]).chain(overrides).collect()
 }
 
 #[cfg(test)]
@@ -228,15 +228,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filter_translates_earlier_module_paths() {
-        let filter = filter("warn,quorate::grpc=debug", &BTreeMap::new());
-        assert!(filter.split(',').any(|part| part == "quorate::api::grpc=debug"), "{filter}");
-    }
-
-    #[test]
     fn openraft_logs_only_errors_unless_named() {
         for (settings, expected) in [
-            ("info,quorate::grpc=debug", (true, false)),
+            ("info,quorate::api::grpc=debug", (true, false)),
             ("warn", (true, false)),
             ("openraft=warn,info", (true, true)),
             ("off", (false, false)),

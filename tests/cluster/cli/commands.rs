@@ -210,7 +210,7 @@ async fn apply_and_import_sync_a_directory() {
     assert!(copy("about.toml").contains("the shop"));
     cli.write_file("copy/dev/orders/gbk.txt", b"\xb2\xe2");
     let error = cli.run_with("config import ~/copy", &[], "").await.expect_failure();
-    assert!(error.contains("gbk.txt") && error.contains("--encoding gbk"), "{error}");
+    assert!(error.contains("gbk.txt") && error.contains("with --encoding"), "{error}");
     cli.write_file("copy/dev/orders/app.yaml", "name: 书\n".as_bytes());
     cli.run("config import ~/copy --encoding gbk --overwrite").await;
     assert_eq!(cli.run("config get dev/orders/gbk.txt").await, "测");

@@ -50,6 +50,7 @@ async fn copy_writes_nothing_when_a_file_is_inexact() {
         (public.as_bytes(), "line 2: config_info row \"public/G/a\" is also defined"),
         (b"INSERT INTO config_info (data_id) VALUES ('b');", "has no group_id"),
         (b"CREATE TABLE orders (id int);", "1.sql: no Nacos tables found"),
+        (b"\xff\xfe-\0-", "1.sql: line 1 is not valid UTF-16LE text: save the file as UTF-8"),
         (b"PGDMP\x01\x0e", "pg_restore"),
         (b"PK\x03\x04", "compressed with ZIP"),
         (b"\x1f\x8b\x08", "cannot decompress gzip"),
@@ -70,6 +71,17 @@ async fn copy_loads_identical_rows_once_from_utf16() {
     copy(&cluster, &[script.as_bytes(), &utf16]).await.expect_success();
     let config = admin_ok(&cluster, &["config", "get", "G/a", "--json"]).await;
     assert!(config.contains("\"configTags\": \"eu\""), "{config}");
+}
+
+#[tokio::test]
+async fn copy_skips_binary_data_in_other_tables() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let plain = [b"INSERT INTO images VALUES ('\xff\0');\n", SEED.as_bytes()].concat();
+    let marked = [b"\xef\xbb\xbf", &plain[..]].concat();
+    let script = format!("\u{feff}INSERT INTO images VALUES ('\0');\n{SEED}");
+    let utf16: Vec<_> = script.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    copy(&cluster, &[&plain, &marked, &utf16]).await.expect_success();
+    assert_eq!(admin_ok(&cluster, &["config", "get", "G/a"]).await, "old");
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
 
 use self::entries::is_system_file;
 pub use self::entries::{ArchiveEntry, find_root, is_metadata, is_system_name, unzip};
+use super::text_encoding::{self, Nul};
 use super::yaml_cost::{self, YamlOutput};
 use crate::codec::excerpt::excerpt;
 
@@ -175,11 +176,10 @@ pub fn read_files(files: Vec<ArchiveEntry>) -> Result<Archive, ArchiveError> {
     }
     let ArchiveEntry { name, content, .. } = metadata.unwrap_or_default();
     // In the metadata, a byte order mark selects the encoding. A configuration keeps it, as in Nacos.
-    let mut archive = match encoding_rs::UTF_8.decode(&content) {
-        (_, _, true) => return Err(ArchiveError::Metadata(format!("{name} is not UTF-8"))),
-        (text, ..) if name == METADATA => read_new(files, &text)?,
-        (text, ..) => read_old(files, &text)?,
-    };
+    let text = text_encoding::decode(&content, encoding_rs::UTF_8, Nul::Allowed)
+        .map_err(|_| ArchiveError::Metadata(format!("{name} is not UTF-8")))?;
+    let mut archive =
+        if name == METADATA { read_new(files, &text)? } else { read_old(files, &text)? };
     for item in archive.items.iter_mut().filter(|item| item.tags.is_none()) {
         item.tags = tags.remove(&format!("{}/{}", item.group, item.data_id));
     }

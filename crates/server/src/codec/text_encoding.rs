@@ -1,13 +1,17 @@
-//! Decodes text files in UTF-8 or UTF-16, including password files.
+//! Turns the bytes of a file into text, and reads password files.
 
+use std::borrow::Cow;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Bytes that are neither UTF-8 nor UTF-16 with a byte order mark.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct InvalidEncoding {
-    /// The line of the first invalid byte, if it is known.
-    line: Option<usize>,
+use encoding_rs::{Encoding, UTF_8};
+
+/// Bytes that are not text in the selected encoding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not valid {encoding} text: save the file as UTF-8")]
+pub struct InvalidText {
+    encoding: &'static str,
+    line: usize,
 }
 
 /// The reason a text file cannot be read.
@@ -15,12 +19,53 @@ pub(crate) struct InvalidEncoding {
 pub enum TextFileError {
     #[error("{}: {cause}", .path.display())]
     Io { path: PathBuf, cause: io::Error },
-    #[error(
-        "{}{} is not UTF-8: save it as UTF-8",
-        .path.display(),
-        .line.map(|line| format!(", line {line},")).unwrap_or_default()
-    )]
-    Encoding { path: PathBuf, line: Option<usize> },
+    #[error("{}: {cause}", .path.display())]
+    Encoding { path: PathBuf, cause: InvalidText },
+}
+
+/// Whether a file may contain NUL characters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Nul {
+    /// For a format that can hold arbitrary values, such as a SQL dump.
+    Allowed,
+    /// For a text file. UTF-16 without a byte order mark, and many binary files, are otherwise valid
+    /// UTF-8.
+    Rejected,
+}
+
+/// Decodes a file by its byte order mark, which is removed, or else as `encoding`.
+///
+/// # Errors
+/// The bytes are not text in the selected encoding.
+pub fn decode<'a>(
+    bytes: &'a [u8],
+    encoding: &'static Encoding,
+    nul: Nul,
+) -> Result<Cow<'a, str>, InvalidText> {
+    let (text, encoding, is_malformed) = encoding.decode(bytes);
+    let malformed = if is_malformed { text.split_once(char::REPLACEMENT_CHARACTER) } else { None };
+    match malformed.or_else(|| text.split_once('\0').filter(|_| nul == Nul::Rejected)) {
+        Some((before, _)) => {
+            Err(InvalidText { encoding: encoding.name(), line: 1 + before.matches('\n').count() })
+        }
+        None => Ok(text),
+    }
+}
+
+/// Decodes a text file whose encoding the user cannot name: UTF-8, or UTF-16 with a byte order mark.
+///
+/// # Errors
+/// The bytes are in neither encoding.
+pub fn decode_unicode(bytes: &[u8]) -> Result<String, InvalidText> {
+    decode(bytes, UTF_8, Nul::Rejected).map(Cow::into_owned)
+}
+
+/// Like [`decode_unicode`], for the contents of the file at `path`.
+///
+/// # Errors
+/// The error names the file.
+pub fn text(path: &Path, bytes: &[u8]) -> Result<String, TextFileError> {
+    decode_unicode(bytes).map_err(|cause| TextFileError::Encoding { path: path.into(), cause })
 }
 
 /// Reads a password file, without its byte order mark and trailing line breaks.
@@ -30,12 +75,12 @@ pub enum TextFileError {
 pub(crate) fn read_secret_file(path: &Path) -> Result<String, TextFileError> {
     let bytes =
         std::fs::read(path).map_err(|cause| TextFileError::Io { path: path.into(), cause })?;
-    let text = text(path, bytes)?;
+    let text = text(path, &bytes)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Returns a warning if a secret has whitespace that an editor does not show. The whitespace is
-/// kept, because removing it would change existing secrets.
+/// kept, because it can be part of the secret.
 pub fn stray_whitespace(secret: &str) -> Option<&'static str> {
     let is_blank = |it: char| it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}');
     if secret.trim_matches(is_blank) != secret {
@@ -54,53 +99,66 @@ pub(crate) fn log_stray_whitespace(setting: &str, secret: &str) {
     }
 }
 
-/// Decodes the contents of a text file.
-///
-/// # Errors
-/// The encoding is not supported.
-pub fn text(path: &Path, bytes: Vec<u8>) -> Result<String, TextFileError> {
-    decode_text(bytes)
-        .map_err(|InvalidEncoding { line }| TextFileError::Encoding { path: path.into(), line })
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which some Windows editors write.
-///
-/// # Errors
-/// The bytes are in neither encoding.
-pub(crate) fn decode_text(bytes: Vec<u8>) -> Result<String, InvalidEncoding> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        String::from_utf16(&units)
-            .ok()
-            .filter(|_| odd.is_empty())
-            .ok_or(InvalidEncoding { line: None })
-    };
-    match bytes.as_slice() {
-        [0xFF, 0xFE, rest @ ..] => return utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => return utf16(rest, u16::from_be_bytes),
-        _ => {}
-    }
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let valid = error.utf8_error().valid_up_to();
-        let before = error.as_bytes().iter().take(valid);
-        InvalidEncoding { line: Some(1 + before.filter(|byte| **byte == b'\n').count()) }
-    })?;
-    // UTF-16 without a byte order mark is valid UTF-8, but contains NUL characters.
-    if text.contains('\0') {
-        return Err(InvalidEncoding { line: None });
-    }
-    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
-}
-
 #[cfg(test)]
 mod tests {
+    use encoding_rs::{GBK, UTF_16LE, WINDOWS_1252};
+
     use super::*;
 
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
     #[test]
-    fn encoding_error_names_file_and_known_line() {
-        let error = |bytes: &[u8]| text(Path::new("f"), bytes.to_vec()).unwrap_err().to_string();
-        assert_eq!(error(b"a\n\xff"), "f, line 2, is not UTF-8: save it as UTF-8");
-        assert_eq!(error(b"a\0"), "f is not UTF-8: save it as UTF-8");
+    fn byte_order_mark_overrides_the_named_encoding() {
+        let marked = "\u{feff}é: 测😀";
+        for bytes in
+            [marked.into(), utf16(marked, u16::to_le_bytes), utf16(marked, u16::to_be_bytes)]
+        {
+            for encoding in [UTF_8, GBK] {
+                assert_eq!(
+                    decode(&bytes, encoding, Nul::Rejected).unwrap(),
+                    "é: 测😀",
+                    "{bytes:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn file_without_a_mark_has_the_named_encoding() {
+        for (bytes, encoding, expected) in [
+            ("é: \u{fffd}".as_bytes(), UTF_8, "é: \u{fffd}"),
+            (b"\xb2\xe2", GBK, "测"),
+            (b"caf\xe9", WINDOWS_1252, "café"),
+            (b"a\0", UTF_16LE, "a"),
+        ] {
+            assert_eq!(decode(bytes, encoding, Nul::Rejected).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_fail_with_file_line_and_encoding() {
+        for (bytes, line, encoding) in [
+            (&b"a\n\xb2\xe2\n"[..], 2, "UTF-8"),
+            (b"\xef\xbb\xbfcaf\xe9", 1, "UTF-8"),
+            // UTF-16 without a mark, with an odd length, and with an unpaired surrogate.
+            (b"a\0\n\0", 1, "UTF-8"),
+            (b"\xff\xfe\n\0a", 2, "UTF-16LE"),
+            (b"\xfe\xff\xd8\0", 1, "UTF-16BE"),
+            // The mark of UTF-32 starts with that of UTF-16.
+            (b"\xff\xfe\0\0a\0\0\0", 1, "UTF-16LE"),
+        ] {
+            assert_eq!(
+                text(Path::new("f"), bytes).unwrap_err().to_string(),
+                format!("f: line {line} is not valid {encoding} text: save the file as UTF-8")
+            );
+        }
+    }
+
+    #[test]
+    fn allowing_nul_does_not_allow_invalid_bytes() {
+        assert_eq!(decode(b"a\0", UTF_8, Nul::Allowed).unwrap(), "a\0");
+        assert!(decode(b"a\xff", UTF_8, Nul::Allowed).is_err());
     }
 }

@@ -14,7 +14,7 @@ use quorate_core::encryption::{InvalidKeyId, KeyId};
 use quorate_raft::encryption::keyring::{EncryptionKey, Keyring};
 use quorate_raft::host::Host;
 
-use crate::codec::text_encoding::decode_text;
+use crate::codec::text_encoding::decode_unicode;
 use crate::platform::blocking;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -81,8 +81,8 @@ fn parse_line(line: &str) -> Result<EncryptionKey, KeyLineProblem> {
     }
 }
 
-fn parse(bytes: Vec<u8>) -> Result<Vec<EncryptionKey>, KeyFileProblem> {
-    let text = decode_text(bytes).map_err(|_| KeyFileProblem::NotText)?;
+fn parse(bytes: &[u8]) -> Result<Vec<EncryptionKey>, KeyFileProblem> {
+    let text = decode_unicode(bytes).map_err(|_| KeyFileProblem::NotText)?;
     let mut keys = Vec::new();
     let mut ids = BTreeSet::new();
     let mut checks = BTreeSet::new();
@@ -120,7 +120,7 @@ pub fn read_keys(path: &Path) -> Result<Vec<EncryptionKey>, KeyFileError> {
         if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
             return Err(KeyFileProblem::NotFile);
         }
-        parse(std::fs::read(path).map_err(KeyFileProblem::Io)?)
+        parse(&std::fs::read(path).map_err(KeyFileProblem::Io)?)
     };
     read().map_err(|problem| KeyFileError { path: path.to_owned(), problem })
 }
@@ -189,8 +189,8 @@ mod tests {
         let b = encoded(2);
         let plain = format!("k1 {a}\nk2 {b}");
         let utf16 = "\u{feff}".encode_utf16().chain(plain.encode_utf16());
-        let fingerprints = |bytes| -> Vec<_> {
-            parse(bytes).unwrap().iter().map(|key| key.fingerprint().clone()).collect()
+        let fingerprints = |bytes: Vec<u8>| -> Vec<_> {
+            parse(&bytes).unwrap().iter().map(|key| key.fingerprint().clone()).collect()
         };
         let expected = fingerprints(plain.clone().into_bytes());
         assert_eq!(expected.iter().map(|key| key.id.as_str()).collect::<Vec<_>>(), ["k1", "k2"]);
@@ -218,7 +218,7 @@ mod tests {
             (format!("k1 {a}\nk1 {b}"), "line 2: the key ID \"k1\" is used twice"),
             (format!("k1 {a}\nk2 {a}"), "key \"k2\" is a copy"),
         ] {
-            let error = parse(text.into_bytes()).unwrap_err().to_string();
+            let error = parse(text.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains("AQEBAQEB"), "{error}");
         }
     }

@@ -47,8 +47,6 @@ pub enum SettingPathError {
     NotDirectory(String),
     #[error("{0}: only a shell expands ~ and removes quotes; use the full path, without quotes")]
     Unexpanded(String),
-    #[error("{0} is not a text file")]
-    NotText(String),
     #[error(transparent)]
     Text(#[from] TextFileError),
     #[error("{0} is empty")]

@@ -51,7 +51,7 @@ pub(super) fn read(path: &Path) -> FileSettings {
         Ok(bytes) => bytes,
         Err(error) => return failed(format!("--config: cannot read {shown}: {error}")),
     };
-    text(path, bytes)
+    text(path, &bytes)
         .map_or_else(|error| failed(error.to_string()), |text| parse(&text, &shown.to_string()))
 }
 
@@ -166,14 +166,16 @@ mod tests {
     #[test]
     fn read_rejects_other_encodings() {
         let unmarked: Vec<u8> = "log = 1".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, location) in [
-            (b"log = \"info\"\n# Gr\xF6\xDFe\n".to_vec(), ", line 2,"),
-            (unmarked, ""),
-            (b"\xFF\xFE1".to_vec(), ""),
-            (b"\xFE\xFF\xD8\x00".to_vec(), ""),
+        for (bytes, line, encoding) in [
+            (b"log = \"info\"\n# Gr\xF6\xDFe\n".to_vec(), 2, "UTF-8"),
+            (unmarked, 1, "UTF-8"),
+            (b"\xFF\xFE1".to_vec(), 1, "UTF-16LE"),
+            (b"\xFE\xFF\xD8\x00".to_vec(), 1, "UTF-16BE"),
         ] {
             let written = read_bytes(&bytes);
-            assert_eq!(written.errors, [format!("FILE{location} is not UTF-8: save it as UTF-8")]);
+            let expected =
+                format!("FILE: line {line} is not valid {encoding} text: save the file as UTF-8");
+            assert_eq!(written.errors, [expected]);
             assert_eq!(written.unparsed, UnparsedKeys::All);
         }
     }

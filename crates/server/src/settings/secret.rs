@@ -5,7 +5,7 @@ use std::fmt;
 use super::error::SettingPathError;
 use crate::auth::NacosTokenKey;
 use crate::codec::hex_and_address::hex;
-use crate::codec::text_encoding::decode_text;
+use crate::codec::text_encoding;
 
 /// The secret that all nodes share. `Debug` redacts it.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl ClusterSecret {
 /// The file is unreadable or the key is invalid.
 pub(super) fn token_key(path: &str) -> Result<NacosTokenKey, SettingPathError> {
     let bytes = std::fs::read(path).map_err(|error| SettingPathError::io(path, error))?;
-    let text = decode_text(bytes).map_err(|_| SettingPathError::NotText(path.to_owned()))?;
+    let text = text_encoding::text(path.as_ref(), &bytes)?;
     NacosTokenKey::parse(&text)
         .map_err(|cause| SettingPathError::TokenKey { path: path.to_owned(), cause })
 }

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::codec::text_encoding::decode_text;
+use crate::codec::text_encoding::{self, TextFileError};
 use crate::platform::blocking;
 use crate::platform::http_client::{HttpClient, HttpClientOptions, HttpError, ProxySettings};
 use crate::platform::tls::expiry::ExpiryMonitor;
@@ -33,8 +33,8 @@ pub(crate) struct ClientSecrets(BTreeMap<(String, String), String>);
 pub(crate) enum ClientSecretsError {
     #[error("{0}: {1}")]
     Read(PathBuf, io::Error),
-    #[error("{0} is not a text file")]
-    Encoding(PathBuf),
+    #[error(transparent)]
+    Encoding(#[from] TextFileError),
     #[error("{0}, line {1}: expected the issuer URL, client ID and secret, separated by spaces")]
     Line(PathBuf, usize),
 }
@@ -47,7 +47,7 @@ impl ClientSecrets {
     pub(crate) fn read(path: &Path) -> Result<Self, ClientSecretsError> {
         let bytes =
             std::fs::read(path).map_err(|error| ClientSecretsError::Read(path.into(), error))?;
-        let text = decode_text(bytes).map_err(|_| ClientSecretsError::Encoding(path.into()))?;
+        let text = text_encoding::text(path, &bytes)?;
         let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
         let secrets =
             lines.map(|(line, number)| match line.split_whitespace().collect::<Vec<_>>()[..] {

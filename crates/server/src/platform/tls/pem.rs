@@ -5,7 +5,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::parse_x509_certificate;
 
 use super::key_type::UnsupportedKey;
-use crate::codec::text_encoding::decode_text;
+use crate::codec::text_encoding::decode_unicode;
 
 const BEGIN: &str = "-----BEGIN ";
 const CERTIFICATE: &str = "CERTIFICATE";
@@ -49,10 +49,9 @@ impl PemBlock {
 /// Splits a file into at least one block. Text between blocks, indentation and byte order marks are ignored,
 /// as is a missing line break between concatenated files.
 fn blocks(bytes: &[u8]) -> Result<Vec<PemBlock>, PemError> {
-    // Decode UTF-16, which PowerShell writes when it redirects output. Tolerate invalid UTF-8,
-    // because the PKCS#12 bag attributes between blocks can be in any encoding.
-    let text =
-        decode_text(bytes.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into());
+    // Tolerate invalid UTF-8, because the PKCS#12 bag attributes between blocks can be in any
+    // encoding. Inside a block, it makes the Base64 invalid.
+    let text = decode_unicode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into());
     let text = text.replace('\u{feff}', "");
     let mut blocks = Vec::new();
     let mut pieces = text.split(BEGIN);

@@ -28,10 +28,15 @@ fn certificates_are_accepted_in_common_file_formats() {
             format!("\u{feff}Bag Attributes: <No Attributes>\n{certificate}").into_bytes(),
         ),
         ("PowerShell", utf16),
+        ("a title in GBK", [b"friendlyName: \xb2\xe2\n", certificate.as_bytes()].concat()),
         ("the issuer first", format!("{}{certificate}", fixture("ca.pem")).into_bytes()),
     ] {
         assert_eq!(tls(&file("certificate", &saved), &key_file), Ok(true), "{name}");
     }
+    let mut damaged = certificate.clone().into_bytes();
+    damaged.insert(certificate.len() / 2, 0xb2);
+    let errors = tls(&file("certificate", &damaged), &key_file).unwrap_err();
+    assert!(errors[0].contains("has a corrupt CERTIFICATE block"), "{errors:?}");
     let right = file("right", certificate.as_bytes());
     let pkcs12 = file("pkcs12", &[0x30, 0x82, 0x09, 0xff]);
     let protected =

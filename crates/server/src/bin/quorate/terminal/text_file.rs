@@ -5,7 +5,8 @@ use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use encoding_rs::{Encoding, GBK, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
+use quorate::codec::text_encoding::{self, Nul, decode_unicode};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
 use super::output::print_error;
@@ -31,26 +32,6 @@ enum ReadError {
     Io(#[from] io::Error),
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "not valid {name}: save the file as UTF-8, or pass its encoding, for example --encoding {guess}"
-)]
-struct WrongEncoding {
-    name: &'static str,
-    guess: &'static str,
-}
-
-/// Removes the advice about `--encoding` from an error, for a file that has no such flag.
-pub(crate) fn without_flag(error: anyhow::Error) -> anyhow::Error {
-    let Some(&WrongEncoding { name, .. }) = error.downcast_ref() else { return error };
-    anyhow!("{error}: not valid {name}: save the file as UTF-8")
-}
-
-/// Like [`read`], for a file whose encoding no flag selects.
-pub(crate) fn read_unicode(path: &Path) -> Result<String> {
-    read(path, None).map_err(without_flag)
-}
-
 /// Returns true if `path` is `-` or another name for standard input.
 pub(crate) fn is_stdin(path: &Path) -> bool {
     ["-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"].iter().any(|name| path == Path::new(name))
@@ -65,7 +46,12 @@ pub(crate) fn label(path: &Path) -> String {
 /// # Errors
 /// The file is unreadable, too large, or not text in the expected encoding.
 pub(crate) fn read(path: &Path, encoding: Option<&str>) -> Result<String> {
-    read_text(path, encoding, MAX_FILE_BYTES, &format!("the limit is {MAX_FILE_BYTES} bytes"))
+    decode(&read_file(path)?, encoding).with_context(|| label(path))
+}
+
+/// Like [`read`], for a file whose encoding no flag selects.
+pub(crate) fn read_unicode(path: &Path) -> Result<String> {
+    decode_unicode(&read_file(path)?).with_context(|| label(path))
 }
 
 /// Reads the content of one configuration from a file or standard input.
@@ -73,8 +59,18 @@ pub(crate) fn read(path: &Path, encoding: Option<&str>) -> Result<String> {
 /// # Errors
 /// As [`read`], with the server's limit on the size of a configuration.
 pub(crate) fn read_content(path: &Path, encoding: Option<&str>) -> Result<String> {
+    read_content_with(path, &|bytes| decode(bytes, encoding))
+}
+
+/// Like [`read_content`], for a file whose encoding no flag selects.
+pub(crate) fn read_unicode_content(path: &Path) -> Result<String> {
+    read_content_with(path, &|bytes| Ok(decode_unicode(bytes)?))
+}
+
+fn read_content_with(path: &Path, decode: &dyn Fn(&[u8]) -> Result<String>) -> Result<String> {
     let limit = format!("the limit for a configuration is {MAX_CONTENT_UNITS} characters");
-    let content = read_text(path, encoding, MAX_CONTENT_FILE_BYTES, &limit)?;
+    let bytes = read_limited(path, MAX_CONTENT_FILE_BYTES, &limit)?;
+    let content = decode(&bytes).with_context(|| label(path))?;
     if content.len() > MAX_CONTENT_UNITS {
         // Count CRLF as one character, because it may be converted to LF before publishing.
         let length = content.encode_utf16().count() - content.matches("\r\n").count();
@@ -85,16 +81,19 @@ pub(crate) fn read_content(path: &Path, encoding: Option<&str>) -> Result<String
     Ok(content)
 }
 
-/// Reads and decodes up to `max_bytes`. `limit` describes the limit in the error message.
-fn read_text(path: &Path, encoding: Option<&str>, max_bytes: u64, limit: &str) -> Result<String> {
+fn read_file(path: &Path) -> Result<Vec<u8>> {
+    read_limited(path, MAX_FILE_BYTES, &format!("the limit is {MAX_FILE_BYTES} bytes"))
+}
+
+/// Reads up to `max_bytes`. `limit` describes the limit in the error message.
+fn read_limited(path: &Path, max_bytes: u64, limit: &str) -> Result<Vec<u8>> {
     let label = label(path);
-    let bytes = read_bytes(path, max_bytes).map_err(|error| match error {
+    read_bytes(path, max_bytes).map_err(|error| match error {
         ReadError::Io(error) => anyhow!("cannot read {label}: {error}"),
         ReadError::TooLarge(_) | ReadError::StreamTooLarge(_) => {
             anyhow!("{label} {error}: {limit}")
         }
-    })?;
-    decode(&bytes, encoding).context(label)
+    })
 }
 
 fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
@@ -119,45 +118,21 @@ fn read_bytes(path: &Path, max_bytes: u64) -> Result<Vec<u8>, ReadError> {
     Ok(bytes)
 }
 
-/// Decodes `bytes` by their byte order mark, else by `encoding`, else as UTF-8. It never applies a
-/// guessed encoding, but may suggest one in the error.
-fn decode(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
-    let requested = encoding.map(|name| {
-        // `latin-1` is a common spelling but not a WHATWG label.
-        let name = name.trim().to_ascii_lowercase().replace("latin-", "latin");
-        let known = Encoding::for_label(name.as_bytes());
-        known.with_context(|| {
-            format!("unknown encoding {name:?}: use a name such as gbk, latin1 or utf-16le")
-        })
-    });
-    let requested = requested.transpose()?;
-    let encoding = match Encoding::for_bom(bytes) {
-        Some((marked, _)) => marked,
-        None => requested.unwrap_or(UTF_8),
-    };
-    let (text, is_malformed) = encoding.decode_with_bom_removal(bytes);
-    if is_malformed || text.contains('\0') {
-        let name = encoding.name();
-        let zeros = |odd| {
-            bytes.iter().skip(odd).step_by(2).filter(|byte| **byte == 0).count() * 4 > bytes.len()
-        };
-        let guess = if zeros(1) {
-            UTF_16LE.name()
-        } else if zeros(0) {
-            UTF_16BE.name()
-        } else if bytes.contains(&0) {
-            bail!("not a text file");
-        } else if encoding == GBK || GBK.decode(bytes).2 {
-            "latin1"
-        } else {
-            "gbk (or latin1 for Western European text)"
-        };
-        if guess == name {
-            bail!("not valid {name}: the file is corrupt or has another encoding");
-        }
-        bail!(WrongEncoding { name, guess });
+/// Decodes a file of a command that has `--encoding`. `name` is the value of that flag.
+pub(crate) fn decode(bytes: &[u8], name: Option<&str>) -> Result<String> {
+    let encoding = name.map_or(Ok(UTF_8), parse_encoding)?;
+    match text_encoding::decode(bytes, encoding, Nul::Rejected) {
+        Ok(text) => Ok(text.into_owned()),
+        Err(error) => bail!("{error}, or pass its encoding with --encoding"),
     }
-    Ok(text.into_owned())
+}
+
+fn parse_encoding(name: &str) -> Result<&'static Encoding> {
+    // `latin-1` is a common spelling but not a WHATWG label.
+    let label = name.to_ascii_lowercase().replace("latin-", "latin");
+    Encoding::for_label_no_replacement(label.as_bytes()).with_context(|| {
+        format!("unknown encoding {name:?}: use a name such as gbk, latin1 or utf-16le")
+    })
 }
 
 /// Decodes a file of a directory that may mix UTF-8 files with files in `encoding`.
@@ -210,44 +185,25 @@ mod tests {
     }
 
     #[test]
-    fn text_is_decoded_by_bom_or_given_encoding() {
-        let utf16 = |bytes: fn(u16) -> [u8; 2], bom: bool| -> Vec<u8> {
-            let bom = bom.then_some(0xfeff);
-            bom.into_iter().chain("é: 测".encode_utf16()).flat_map(bytes).collect()
-        };
-        for bytes in [
-            "é: 测".as_bytes().to_vec(),
-            "\u{feff}é: 测".as_bytes().to_vec(),
-            utf16(u16::to_le_bytes, true),
-            utf16(u16::to_be_bytes, true),
-        ] {
-            assert_eq!(decode(&bytes, None).unwrap(), "é: 测", "{bytes:?}");
-        }
+    fn encoding_flag_accepts_common_names() {
         assert_eq!(decode(b"\xb2\xe2", Some("GBK")).unwrap(), "测");
-        assert_eq!(decode(b"caf\xe9", Some("latin1")).unwrap(), "café");
-        assert_eq!(decode(&utf16(u16::to_le_bytes, false), Some("utf-16le")).unwrap(), "é: 测");
-        for (requested, expected) in
-            [(b"os=64\xce\xbbLinux", "os=64位Linux"), (b"os=64\xc4\xa3Linux", "os=64模Linux")]
-        {
-            assert_eq!(decode(requested, Some("gbk")).unwrap(), expected, "it could be UTF-8, too");
-            assert!(!is_likely_utf8(std::str::from_utf8(requested).unwrap()));
-        }
-        assert!(["书", "цена"].iter().all(|text| is_likely_utf8(text)));
-        // A byte order mark overrides --encoding.
-        assert_eq!(decode("\u{feff}é".as_bytes(), Some("gbk")).unwrap(), "é");
+        assert_eq!(decode(b"caf\xe9", Some(" Latin-1")).unwrap(), "café");
+        let error = decode(b"a", Some("klingon")).unwrap_err().to_string();
+        assert!(error.starts_with("unknown encoding \"klingon\""), "{error}");
     }
 
     #[test]
-    fn undecodable_text_is_rejected_with_a_hint() {
-        let plain: Vec<u8> = "a: 1".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, encoding, expected) in [
-            (&b"\xb2\xe2"[..], None, "--encoding gbk"),
-            (&plain, None, "--encoding UTF-16LE"),
-            (b"a", Some("klingon"), "unknown encoding \"klingon\""),
-            (b"\x7fELF\x02\x01\x01\0\xff\xfe\xfd", None, "not a text file"),
+    fn encoding_flag_skips_the_unicode_files_of_a_mixed_tree() {
+        for (bytes, expected) in [
+            (&b"\xb2\xe2"[..], "测"),
+            ("书".as_bytes(), "书"),
+            ("цена".as_bytes(), "цена"),
+            ("\u{feff}é".as_bytes(), "é"),
+            (b"\xff\xfe\x4b\x6d", "测"),
+            // This GBK text is also valid UTF-8.
+            (b"os=64\xce\xbbLinux", "os=64位Linux"),
         ] {
-            let reason = decode(bytes, encoding).unwrap_err().to_string();
-            assert!(reason.contains(expected), "{reason}");
+            assert_eq!(decode_one_of_many(bytes, Some("gbk")).unwrap(), expected);
         }
     }
 
@@ -266,10 +222,16 @@ mod tests {
     }
 
     #[test]
-    fn error_omits_flag_that_command_lacks() {
+    fn error_names_the_flag_only_if_the_command_has_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), b"caf\xe9").unwrap();
-        let error = format!("{:#}", read_unicode(file.path()).unwrap_err());
-        assert_eq!(error, label(file.path()) + ": not valid UTF-8: save the file as UTF-8");
+        let path = file.path();
+        std::fs::write(path, b"caf\xe9").unwrap();
+        let error = |result: Result<String>| format!("{:#}", result.unwrap_err());
+        let plain = label(path) + ": line 1 is not valid UTF-8 text: save the file as UTF-8";
+        let with_flag = format!("{plain}, or pass its encoding with --encoding");
+        assert_eq!(error(read_unicode(path)), plain);
+        assert_eq!(error(read_unicode_content(path)), plain);
+        assert_eq!(error(read(path, None)), with_flag);
+        assert_eq!(error(read_content(path, None)), with_flag);
     }
 }

@@ -47,7 +47,7 @@ pub(in crate::cli) fn load_selected(
     let read = file.as_ref().map(std::fs::read);
     let path = file.unwrap_or_default();
     let text = match read {
-        Some(Ok(bytes)) => quorate::codec::text_encoding::text(&path, bytes)?,
+        Some(Ok(bytes)) => quorate::codec::text_encoding::text(&path, &bytes)?,
         Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
             bail!("cannot read {}: {error}", path.display());
         }

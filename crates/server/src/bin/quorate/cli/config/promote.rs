@@ -193,7 +193,7 @@ fn write_result(
     target: &CurrentConfig,
     is_confirmed: bool,
 ) -> Result<()> {
-    let local = file.is_file().then(|| text_file::read_content(file, None)).transpose()?;
+    let local = file.is_file().then(|| text_file::read_unicode_content(file)).transpose()?;
     let local = local.as_deref().unwrap_or_default();
     let is_local = |it: &str| it.lines().eq(local.lines());
     ensure!(

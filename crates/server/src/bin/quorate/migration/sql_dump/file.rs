@@ -5,7 +5,9 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
+use quorate::codec::text_encoding::{Nul, decode};
 
 /// Limit for one file, before and after decompression. The whole file is held in memory.
 const MAX_FILE_BYTES: u64 = 1 << 30;
@@ -37,12 +39,10 @@ pub(super) fn load(path: &Path) -> anyhow::Result<Vec<u8>> {
     }
     let is_tar = bytes.get(256..).is_some_and(|header| header.starts_with(b"\0ustar"));
     ensure!(!is_tar, "the file is a tar archive. Extract it first");
-    if let Some((encoding, length)) = encoding_rs::Encoding::for_bom(&bytes) {
-        bytes.drain(..length);
-        if encoding != encoding_rs::UTF_8 {
-            let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes);
-            bytes = text.context("the file is not valid UTF-16")?.into_owned().into_bytes();
-        }
+    match Encoding::for_bom(&bytes) {
+        Some((encoding, length)) if encoding == UTF_8 => drop(bytes.drain(..length)),
+        Some((utf16, _)) => bytes = decode(&bytes, utf16, Nul::Allowed)?.into_owned().into_bytes(),
+        None => {}
     }
     ensure!(
         !bytes.iter().take(2).any(|byte| *byte == 0),

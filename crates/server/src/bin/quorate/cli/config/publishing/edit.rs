@@ -80,8 +80,8 @@ impl EditBuffer {
             }
             return Err(self.with_saved_path(reason));
         }
-        let after = text_file::read_content(&self.file, None)
-            .map_err(|reason| self.with_saved_path(text_file::without_flag(reason)))?;
+        let after = text_file::read_unicode_content(&self.file)
+            .map_err(|reason| self.with_saved_path(reason))?;
         let mut after = text_file::match_line_endings(&after, Some(before));
         if !before.is_empty() && !before.ends_with('\n') && after.ends_with('\n') {
             after.pop();

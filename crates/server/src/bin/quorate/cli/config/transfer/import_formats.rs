@@ -10,7 +10,6 @@ use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use encoding_rs::{Encoding, UTF_8};
 use quorate::api::params::is_longer;
 use quorate::codec::archive;
 use quorate::codec::json_export::{self, ExportSource, JsonEntry, JsonExportError};
@@ -21,6 +20,7 @@ use super::directory::Folder;
 use super::input::{InputConfig, TransferInput};
 use crate::client::config_metadata::{FileMetadata, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
+use crate::terminal::text_file;
 
 /// Maximum size of an export file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 128 << 20;
@@ -93,7 +93,7 @@ impl ExportFile<'_> {
             return Folder { path, encoding, namespace, group: names.group.as_deref() }
                 .read_archive(bytes);
         }
-        let text = decode(bytes, self.encoding)?;
+        let text = text_file::decode(bytes, self.encoding)?;
         ensure!(!text.trim().is_empty(), "the file is empty");
         // Check the content before the file extension, because Apollo names its JSON exports
         // *.properties or *.yaml.
@@ -358,22 +358,6 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>> {
     let size = file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
     ensure!(size as u64 <= MAX_FILE_BYTES, "the input is too large: {limit}");
     Ok(bytes)
-}
-
-/// Decodes an export. A byte order mark takes precedence over `label`, the value of `--encoding`.
-fn decode(bytes: &[u8], label: Option<&str>) -> Result<String> {
-    let requested = label.map(|label| {
-        Encoding::for_label(label.to_ascii_lowercase().replace("latin-", "latin").as_bytes())
-            .with_context(|| format!("unknown encoding {label:?}; try gbk, latin1 or utf-16le"))
-    });
-    let (text, encoding, is_malformed) = requested.transpose()?.unwrap_or(UTF_8).decode(bytes);
-    ensure!(
-        !is_malformed && !text.contains('\0'),
-        "the file is not {} text; convert it to UTF-8, or pass its encoding, such as \
-         --encoding gbk, --encoding latin1 or --encoding utf-16le",
-        encoding.name()
-    );
-    Ok(text.into_owned())
 }
 
 /// Returns whether the entries have no Apollo comments and every value is Base64-encoded text.

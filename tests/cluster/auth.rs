@@ -18,6 +18,7 @@ mod oidc_providers;
 pub(crate) mod oidc_tokens;
 mod operator_key;
 mod password_guessing;
+mod password_prompt;
 mod permission_scope;
 mod revocation;
 pub(crate) mod route_coverage;

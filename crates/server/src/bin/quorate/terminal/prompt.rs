@@ -1,33 +1,41 @@
 //! Reads a password or the reply to a question from standard input.
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::fs::File;
+use std::io::{BufRead, ErrorKind, IsTerminal, Write};
 
-use anyhow::{Context as _, Result, bail};
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use anyhow::{Context as _, Result, bail, ensure};
 
-/// Reads a line from standard input. On a terminal, shows `prompt` and disables echo.
+const NO_PASSWORD: &str =
+    "no password was given: type it at the prompt, or pipe it to standard input";
+
+/// Reads a line from standard input. On a terminal, shows `prompt` and disables echo. A piped line
+/// keeps its line ending.
 pub(crate) fn prompt_without_echo(prompt: &str) -> Result<String> {
-    let input = std::io::stdin();
-    let before = if input.is_terminal() { tcgetattr(&input).ok() } else { None };
-    if let Some(before) = &before {
-        drop(write!(std::io::stderr(), "{prompt}"));
-        let mut silent = before.clone();
-        silent.local_modes.remove(LocalModes::ECHO);
-        // If echo cannot be disabled, the password is still read.
-        tcsetattr(&input, OptionalActions::Now, &silent).unwrap_or_default();
+    if std::io::stdin().is_terminal() {
+        return read_from_terminal(prompt);
     }
     let mut line = String::new();
-    let read = input.lock().read_line(&mut line);
-    if let Some(before) = &before {
-        tcsetattr(&input, OptionalActions::Now, before).unwrap_or_default();
-        drop(writeln!(std::io::stderr()));
-    }
-    match read {
-        Ok(0) => {
-            bail!("no password was given: type it at the prompt, or pipe it to standard input")
+    std::io::stdin().read_line(&mut line).context("cannot read the password")?;
+    ensure!(!line.is_empty(), NO_PASSWORD);
+    Ok(line)
+}
+
+fn read_from_terminal(prompt: &str) -> Result<String> {
+    // rpassword opens the terminal by name. After `sudo -u`, only /dev/tty is permitted, but a
+    // process without a controlling terminal has only /dev/stdin.
+    let device = if File::open("/dev/stdin").is_ok() { "/dev/stdin" } else { "/dev/tty" };
+    let config = rpassword::ConfigBuilder::new().input_file_path(device).output_discard().build();
+    drop(write!(std::io::stderr(), "{prompt}"));
+    let typed = rpassword::read_password_with_config(config);
+    drop(writeln!(std::io::stderr()));
+    match typed {
+        // rpassword replaces invalid bytes, which would set a password that the user did not type.
+        Ok(password) if password.contains(char::REPLACEMENT_CHARACTER) => {
+            bail!("the password is not valid UTF-8: set the terminal's encoding to UTF-8")
         }
-        Ok(_) => Ok(line),
-        Err(error) => Err(error).context("cannot read the password"),
+        Ok(password) => Ok(password),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => bail!(NO_PASSWORD),
+        Err(error) => bail!("cannot read {device}: {error}; pipe the password to standard input"),
     }
 }
 

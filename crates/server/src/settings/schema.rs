@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub use self::catalog::{SETTINGS, Setting};
-use self::spelling::is_similar;
 use super::file::{self, FileSettings, UnparsedKeys};
 
 /// Removed keys, each with its replacement. Their variables are errors, because a node that ignored
@@ -52,7 +51,7 @@ impl Setting {
     fn suggest(written: &str) -> Option<&'static Self> {
         match REMOVED.iter().find(|(removed, _)| removed.eq_ignore_ascii_case(written)) {
             Some((_, replacement)) => Self::find(replacement),
-            None => SETTINGS.iter().find(|setting| is_similar(written, setting.key)),
+            None => spelling::closest(written),
         }
     }
 }

@@ -45,17 +45,40 @@ fn typo(one: &str, other: &str) -> Option<NameDifference> {
     if short.len() < 3 || !edit.0.iter().chain(edit.1).all(char::is_ascii_alphabetic) {
         return None;
     }
-    match edit {
-        ([a, b], [c, d]) if (a, b) == (d, c) => Some(NameDifference::Spelling),
-        ([] | [_], [letter]) => {
-            let before = long.iter().take(start).rev().take_while(|it| it.is_alphabetic()).count();
-            let after = long.iter().skip(start + 1).take_while(|it| it.is_alphabetic()).count();
-            // `orders` and `order`, or `nodea` and `nodeb`, can be different items.
-            let is_suffix = after == 0 && (*letter == 's' || !edit.0.is_empty());
-            let is_clear = before > 0 && !is_suffix && before + 1 + after >= LONG_WORD;
-            let kind = if is_clear { NameDifference::Spelling } else { NameDifference::Similar };
-            (before + after > 1).then_some(kind)
+    // The distance takes quadratic time, so it is computed only for a short difference.
+    if edit.1.len() > 2 || strsim::generic_damerau_levenshtein(edit.0, edit.1) != 1 {
+        return None;
+    }
+    // Two letters that differ by one edit are swapped.
+    let [letter] = edit.1 else { return Some(NameDifference::Spelling) };
+    let before = long.iter().take(start).rev().take_while(|it| it.is_alphabetic()).count();
+    let after = long.iter().skip(start + 1).take_while(|it| it.is_alphabetic()).count();
+    // `orders` and `order`, or `nodea` and `nodeb`, can be different items.
+    let is_suffix = after == 0 && (*letter == 's' || !edit.0.is_empty());
+    let is_clear = before > 0 && !is_suffix && before + 1 + after >= LONG_WORD;
+    let kind = if is_clear { NameDifference::Spelling } else { NameDifference::Similar };
+    (before + after > 1).then_some(kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::NameDifference::{Extension, Similar, Spelling};
+    use super::difference;
+
+    #[test]
+    fn difference_accepts_one_edit_of_letters() {
+        for (requested, existing, expected) in [
+            ("paymnet", "payment", Some(Spelling)),
+            ("paymnt", "payment", Some(Spelling)),
+            ("paymant", "payment", Some(Spelling)),
+            ("app.ymal", "app.yaml", Some(Extension)),
+            ("order", "orders", Some(Similar)),
+            ("pets", "vets", Some(Similar)),
+            ("paymaat", "payment", None),
+            ("paymt", "payment", None),
+            ("shard1", "shard2", None),
+        ] {
+            assert_eq!(difference(requested, existing), expected, "{requested} {existing}");
         }
-        _ => None,
     }
 }

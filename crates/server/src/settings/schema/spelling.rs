@@ -1,41 +1,41 @@
 //! Detection of misspelled setting names.
 
-/// Returns whether `written` differs from `key` only in letter case, in word separators, and in at
-/// most two adjacent characters.
-pub(super) fn is_similar(written: &str, key: &str) -> bool {
-    let characters = |text: &str| {
-        let characters = text.chars().filter(|character| !"-_.".contains(*character));
-        characters.map(|character| character.to_ascii_lowercase()).collect::<Vec<char>>()
-    };
-    let written = characters(written);
-    let key = characters(key);
-    let shorter = written.len().min(key.len());
-    let longer = written.len().max(key.len());
-    let alike = |pair: &(&char, &char)| pair.0 == pair.1;
-    let start = written.iter().zip(&key).take_while(alike).count();
-    let end = written.iter().rev().zip(key.iter().rev()).take_while(alike).count();
-    longer - shorter.min(start + end) <= 2 && shorter > 3
+use super::catalog::{SETTINGS, Setting};
+
+/// Returns the setting whose key is closest to `written`, ignoring letter case and word separators.
+/// They may differ by one edit per three characters, and by at most two.
+pub(super) fn closest(written: &str) -> Option<&'static Setting> {
+    let normalize = |text: &str| text.to_ascii_lowercase().replace(['-', '_', '.'], "");
+    let written = normalize(written);
+    let similar = SETTINGS.iter().filter_map(|setting| {
+        let key = normalize(setting.key);
+        let distance = strsim::osa_distance(&written, &key);
+        (distance <= (key.len() / 3).min(2)).then_some((distance, setting))
+    });
+    similar.min_by_key(|(distance, _)| *distance).map(|(_, setting)| setting)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_similar;
+    use super::closest;
 
     #[test]
-    fn is_similar_detects_misspelled_keys() {
-        for (written, key, expected) in [
-            ("htpp_listen", "http_listen", true),
-            ("http-listen", "http_listen", true),
-            ("dataDir", "data_dir", true),
-            ("data", "data_dir", false),
-            ("peer", "peers", true),
-            ("prot", "peers", false),
-            ("advertise", "advertise_http", false),
-            ("log", "log_format", false),
-            ("cluster_secret", "cluster_secret_file", false),
-            ("max_held_pools", "max_held_polls", true),
+    fn closest_finds_only_misspelled_keys() {
+        for (written, expected) in [
+            ("htpp_listen", Some("http_listen")),
+            ("http-listen", Some("http_listen")),
+            ("dataDir", Some("data_dir")),
+            ("peer", Some("peers")),
+            ("lgo", Some("log")),
+            ("max_held_pools", Some("max_held_polls")),
+            // This is also within two edits of `raft_election_min`.
+            ("raft_election_mx", Some("raft_election_max")),
+            ("data", None),
+            ("prot", None),
+            ("foo", None),
+            ("cluster_secret", None),
         ] {
-            assert_eq!(is_similar(written, key), expected, "{written} {key}");
+            assert_eq!(closest(written).map(|it| it.key), expected, "{written}");
         }
     }
 }

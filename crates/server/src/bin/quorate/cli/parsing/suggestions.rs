@@ -83,23 +83,36 @@ fn is_destructive(name: &str) -> bool {
     name.split('-').any(|word| DESTRUCTIVE.split(' ').any(|listed| listed == word))
 }
 
-/// Returns whether `typed` abbreviates `name`, or differs by one letter or two swapped letters.
+/// Returns whether `typed` abbreviates `name`, omits words from its start or end, or differs by one
+/// letter or two swapped letters.
 fn is_misspelling(typed: &str, name: &str) -> bool {
     let typed = typed.trim_matches('-').to_lowercase().replace('_', "-");
     let name = name.trim_matches('-');
-    if (typed.len() >= 3 && name.starts_with(&typed)) || name.split('-').any(|word| word == typed) {
-        return true;
-    }
-    let common = typed.bytes().zip(name.bytes()).take_while(|(a, b)| a == b).count();
+    let is_abbreviation = typed.len() >= 3 && name.starts_with(&typed);
+    let is_part = format!("-{name}-").contains(&format!("-{typed}-"));
     // Short words with different first letters are unrelated, such as `set` and `get`.
-    if common == 0 && name.len() < 6 {
-        return false;
-    }
-    let [typed, name] = [typed.as_str(), name].map(|word| word.as_bytes().split_at(common).1);
-    match (typed, name) {
-        ([a, b, typed @ ..], [c, d, name @ ..]) if (a, b, typed) == (d, c, name) => true,
-        _ => [(1, 1), (1, 0), (0, 1)].iter().any(|&(from_typed, from_name)| {
-            typed.iter().skip(from_typed).eq(name.iter().skip(from_name))
-        }),
+    let is_comparable = name.len() >= 6 || typed.chars().next() == name.chars().next();
+    is_abbreviation || is_part || is_comparable && strsim::osa_distance(&typed, name) <= 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_misspelling;
+
+    #[test]
+    fn misspelling_is_one_edit_or_a_part_of_the_name() {
+        for (typed, name, expected) in [
+            ("confgi", "config", true),
+            ("--limt", "--limit", true),
+            ("bublish", "publish", true),
+            ("--Data_Dir", "--data-dir", true),
+            ("pub", "publish", true),
+            ("--election-min", "--raft-election-min", true),
+            ("--lection", "--raft-election-min", false),
+            ("set", "get", false),
+            ("pablush", "publish", false),
+        ] {
+            assert_eq!(is_misspelling(typed, name), expected, "{typed} {name}");
+        }
     }
 }

@@ -1,9 +1,8 @@
 //! Decides when the next request to a receiver may be sent: backoff, `Retry-After` and rate limits.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use chrono::NaiveDateTime;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -11,9 +10,6 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
 /// The longest `Retry-After` that is honored, so that a wrong value cannot stop a webhook for good.
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
-/// The three formats of an HTTP date (RFC 9110, section 5.6.7).
-const DATE_FORMATS: [&str; 3] =
-    ["%a, %d %b %Y %H:%M:%S GMT", "%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
 
 /// Returns the delay after this many consecutive failures. The upper bound doubles with each
 /// failure, and `jitter` selects a delay between half of it and all of it.
@@ -29,9 +25,8 @@ pub(super) fn parse_retry_after(value: &str, now_ms: u64) -> Option<Duration> {
         // Digits fail to parse only if they overflow.
         value.parse().map_or(MAX_RETRY_AFTER, Duration::from_secs)
     } else {
-        let date = DATE_FORMATS.iter().find_map(|it| NaiveDateTime::parse_from_str(value, it).ok());
-        let date_ms = u64::try_from(date?.and_utc().timestamp_millis()).unwrap_or_default();
-        Duration::from_millis(date_ms.saturating_sub(now_ms))
+        let date = httpdate::parse_http_date(value).ok()?.duration_since(UNIX_EPOCH).ok()?;
+        date.saturating_sub(Duration::from_millis(now_ms))
     };
     Some(delay.min(MAX_RETRY_AFTER))
 }
@@ -76,6 +71,8 @@ mod tests {
             ("Tue Nov 14 22:15:20 2023", Some(120)),
             ("Mon, 13 Nov 2023 22:15:20 GMT", Some(0)),
             ("Fri, 31 Dec 9999 23:59:59 GMT", Some(3600)),
+            ("Sat, 01 Jan 10000 00:00:00 GMT", None),
+            ("Wed, 31 Dec 1969 23:59:59 GMT", None),
             ("", None),
             ("-1", None),
             ("soon", None),

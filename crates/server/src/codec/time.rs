@@ -1,7 +1,7 @@
 //! Parses points in time and durations.
 //!
 //! [`parse`] reads what a user types. Requests and stored documents allow only the subset that
-//! [`rfc3339_ms`] reads, because it means the same on every node, in every release and at any time.
+//! [`rfc3339_ms`] reads, because it means the same on every node and at any time.
 
 use chrono::{DateTime, FixedOffset, SecondsFormat};
 

@@ -17,8 +17,8 @@ impl ClusterSecret {
         hex(&self.0)
     }
 
-    /// Returns whether the secret starts with a byte order mark. The mark is not stripped, because
-    /// that would change the secret of existing clusters.
+    /// Returns whether the secret starts with a byte order mark. The mark is part of the secret,
+    /// which is bytes rather than text.
     pub(crate) fn has_byte_order_mark(&self) -> bool {
         encoding_rs::Encoding::for_bom(&self.0).is_some()
     }

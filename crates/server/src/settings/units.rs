@@ -48,7 +48,7 @@ pub fn duration(text: &str, allowed: &RangeInclusive<Duration>) -> Result<Durati
     milliseconds.map(Duration::from_millis).filter(|it| allowed.contains(it)).ok_or_else(invalid)
 }
 
-/// Returns whether a duration has the form that every release can read in a stored document.
+/// Returns whether a duration has at most one unit, which a stored policy requires.
 pub(crate) fn has_single_unit(duration: &str) -> bool {
     matches!(number_and_unit(duration), Some((_, "" | "ms" | "s" | "m" | "h" | "d")))
 }

@@ -112,7 +112,6 @@ impl Display for BodyError {
             BodyFault::Syntax(description) => write!(f, "invalid JSON{place}: {description}"),
             BodyFault::MustBe(valid) => write!(f, "{subject} must be {valid}"),
             BodyFault::Invalid(reason) => write!(f, "{subject} is invalid: {reason}"),
-            // The CLI of every release recognizes a missing feature by the start of this message.
             BodyFault::UnknownField { name, known } => {
                 write!(f, "unknown field `{name}`{place}, expected {known}")
             }

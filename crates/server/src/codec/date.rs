@@ -21,7 +21,7 @@ fn two_digits(number: u32) -> [u8; 2] {
 }
 
 /// Formats a time for `Last-Modified`: `Tue, 14 Nov 2023 22:13:20 GMT`. Every config read calls
-/// this, so it avoids `write!` and chrono's formatter, which cost several times as much.
+/// this, so it avoids `httpdate` and chrono's formatter, which cost at least twice as much.
 pub(crate) fn rfc1123(unix_ms: u64) -> [u8; 29] {
     const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
     let time = utc(unix_ms).naive_utc();

@@ -14,6 +14,7 @@ import { seedFleet } from "./seed_fleet.mjs";
 import { waitForRollouts } from "./management.mjs";
 import { ROLLOUT_FLAGS, seedRollouts } from "./seed_rollouts.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
+import { searchBox } from "./user_actions.mjs";
 
 const DESKTOP = { width: 1360, height: 860 };
 const PHONE = { width: 390, height: 800 };
@@ -98,7 +99,7 @@ const SHOTS = [
   ["mcp-edit-tool", ORDERS_MCP, (page) => page.locator(".card .button").first().click()],
   ...["skills", "endpoints", "versions", "card"].map((tab) => [`agent-${tab}`, `agent?ns=prod&name=support&tab=${tab}`]),
   ["agent-create", "agents?ns=prod", openPrimaryAction],
-  ["search", "search?ns=prod&q=orders"],
+  ["search", "search?ns=prod", (page) => searchBox(page).fill("orders")],
   ["configs-empty", "configs"],
   ["unknown-namespace", "configs?ns=prdo"],
   ["config-rollout", configPath("prod", "gateway")],

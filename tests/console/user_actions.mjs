@@ -31,6 +31,8 @@ export const editor = (page, name) => page.getByRole("textbox", { name: `Content
 export const review = (page) =>
   page.getByRole("dialog", { name: /^(Publish|Roll back|(Start|Edit|Promote) gray release) / });
 
+export const searchBox = (page) => page.getByRole("searchbox", { name: "Search by name" });
+
 /** Replaces the editor's content by pasting. */
 export async function write(page, box, text) {
   await box.click();

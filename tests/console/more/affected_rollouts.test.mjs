@@ -134,10 +134,10 @@ test("withdrawing access names the rollouts that stop or lose an approval", asyn
   await close();
 });
 
-test("access can be withdrawn if the node has no preview", async () => {
+test("access can be withdrawn if the preview fails", async () => {
   await createUser(server, "unchecked");
   const { page, close } = await world.enter("/console/access");
-  await page.route("**/quorate/v1/access/preview", (route) => route.fulfill({ status: 404, json: {} }));
+  await page.route("**/quorate/v1/access/preview", (route) => route.fulfill({ status: 500, json: {} }));
   await selectAction(page, "unchecked", "Delete user");
   await page.getByText("The effect on open rollouts is unknown.").waitFor();
   await submit(page.getByRole("dialog"), "Delete user");

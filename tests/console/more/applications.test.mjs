@@ -7,7 +7,7 @@ import { NARROW } from "../browser.mjs";
 import { configUrl, navigateTo } from "../config_pages.mjs";
 import { startProcess } from "../grpc_client.mjs";
 import { assertAccessible, button, createNamespace, createUser, enterAs } from "../management.mjs";
-import { startFixture } from "../user_actions.mjs";
+import { searchBox, startFixture } from "../user_actions.mjs";
 
 const POLLED = { timeout: 45_000 };
 const card = (page, name) => page.getByRole("region", { name, exact: true });
@@ -38,7 +38,8 @@ after(() => {
 });
 
 test("Search leads to an application with its processes, versions, dependencies, changes and crashes", async () => {
-  const { page, close } = await world.enter("/console/search?q=shop", { bypassCSP: true });
+  const { page, close } = await world.enter("/console/search", { bypassCSP: true });
+  await searchBox(page).fill("shop");
   await page.getByRole("link", { name: /shop.*Application/ }).click();
   await row(page, "Processes", /10\.7\.0\.1.*Connected/).waitFor();
   await row(page, "Processes", /10\.7\.0\.3.*Connection lost/).waitFor(POLLED);
@@ -60,18 +61,17 @@ test("Search leads to an application with its processes, versions, dependencies,
   await close();
 });
 
-test("an instance and the links to the former Listeners and Readers tabs lead to the same application", async () => {
+test("an instance and a config's Clients tab lead to the same application", async () => {
   const { page, close } = await world.enter("/console/service?group=DEFAULT_GROUP&name=shop");
   await page.getByRole("link", { name: "10.7.0.2:8080" }).click();
   await page.getByRole("heading", { name: "shop" }).waitFor();
   await run("report", "10.7.0.4", { reads: ["shop.yml"] });
-  for (const tab of ["listeners", "readers"]) {
-    await page.goto(configUrl("shop.yml", `&tab=${tab}`));
-    const running = page.getByRole("table", { name: "Clients" });
-    await running.getByRole("row", { name: /shop.*10\.7\.0\.1.*Current.*Listens/ }).waitFor();
-    await running.getByRole("row", { name: /report.*Current.*Does not listen/ }).waitFor();
-    assert.equal(await running.getByRole("row", { name: "10.7.0.1" }).count(), 1);
-  }
+  await page.goto(configUrl("shop.yml", "&tab=clients"));
+  const running = page.getByRole("table", { name: "Clients" });
+  await running.getByRole("row", { name: /shop.*10\.7\.0\.1.*Current.*Listens/ }).waitFor();
+  await running.getByRole("row", { name: /report.*Current.*Does not listen/ }).waitFor();
+  assert.equal(await running.getByRole("row", { name: "10.7.0.1" }).count(), 1);
+  await page.locator(".past-use summary").click();
   await page.getByRole("table", { name: "Past use" }).getByRole("row", { name: /10\.7\.0\.3.*2\.5\.1/ }).waitFor();
   await close();
 });

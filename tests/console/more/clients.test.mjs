@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 
 import { accessibilityViolations } from "../browser.mjs";
 import { listen } from "../client.mjs";
-import { startFixture } from "../user_actions.mjs";
+import { searchBox, startFixture } from "../user_actions.mjs";
 
 let world;
 const polls = new AbortController();
@@ -32,7 +32,7 @@ test("a listener of a misspelled data ID is reported with the closest match", as
   await page.getByRole("row", { name: "Did you mean vets.yml?" }).getByRole("link", { name: "<b>web</b>" }).click();
   await page.getByRole("row", { name: "vets.yaml" }).getByText("vets.yaml does not exist").waitFor();
   assert.deepEqual(await accessibilityViolations(page), []);
-  for (const tab of ["listeners", "content"]) {
+  for (const tab of ["clients", "content"]) {
     await page.goto(`/console/config?group=DEFAULT_GROUP&id=vets.yaml&tab=${tab}`);
     await page.getByRole("link", { name: "Did you mean vets.yml?" }).waitFor();
     assert.equal(await page.locator(".page .dot.good").count(), 0);
@@ -40,9 +40,9 @@ test("a listener of a misspelled data ID is reported with the closest match", as
   await close();
 });
 
-test("a link to the Listeners page shows the clients at that address", async () => {
+test("a bookmark of Nacos's listener query shows the clients at that address", async () => {
   const clients = await Promise.all(["10.6.0.1", "10.6.0.11"].map((it) => listen(world.server, "vets.yml", it)));
-  const { page, close } = await world.enter("/console/listeners?address=10.6.0.1:51234");
+  const { page, close } = await world.enter("/nacos/#/listeningToQuery?ip=10.6.0.1:51234");
   await page.getByRole("row", { name: "vets.yml" }).getByText(/Revision \d+ · Listens/).waitFor();
   assert.equal(await page.getByText("10.6.0.11").count(), 0);
   await close();
@@ -57,8 +57,9 @@ test("a display name that is used as a namespace ID is marked", async () => {
   const { page, close } = await world.enter("/console/namespaces");
   await page.getByRole("row", { name: "IDs are case-sensitive. Use the ID public." }).waitFor();
   await page.getByRole("row", { name: "Europe is a display name. Use the ID eu." }).waitFor();
-  for (const path of ["overview", "search?q=stray"]) {
+  for (const path of ["overview", "search"]) {
     await page.goto(`/console/${path}`);
+    if (path === "search") await searchBox(page).fill("stray");
     await page.getByText("Europe (not created)").first().waitFor();
   }
   await close();

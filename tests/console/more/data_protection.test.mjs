@@ -22,7 +22,7 @@ import {
   waitForRollouts,
 } from "../management.mjs";
 import { until } from "../server.mjs";
-import { editor, review, startFixture } from "../user_actions.mjs";
+import { editor, review, searchBox, startFixture } from "../user_actions.mjs";
 
 const AXE = { bypassCSP: true };
 const SECRET = "marker-secret";
@@ -93,7 +93,8 @@ async function visitMaskedViews(page) {
   await page.getByText("<quorate:masked> (changed)").waitFor();
   await page.getByRole("button", { name: /Gray release started/ }).click();
   await page.getByText("pool = 3").waitFor();
-  await page.goto("/console/search?ns=masked&here=1&q=password");
+  await page.goto("/console/search?ns=masked&here=1");
+  await searchBox(page).fill("password");
   await page.getByRole("link", { name: /db\.yaml.*Masked/ }).waitFor();
 }
 
@@ -131,7 +132,8 @@ test("no view fetches a secret until an audited reveal, which also allows editin
 
 test("search reports the configurations that masking hides", async () => {
   await server.publish("cipher-a", "old-db", { namespaceId: "hidden" });
-  const { page, close } = await world.enter("/console/search?q=old-db", AXE);
+  const { page, close } = await world.enter("/console/search", AXE);
+  await searchBox(page).fill("old-db");
   await page.getByText("Configurations not searched: 1.").waitFor();
   await close();
 });

@@ -84,14 +84,6 @@ test("a promotion from the config page proposes the pair, and another target cle
   await close();
 });
 
-test("Compare pairs nothing on an older node", async () => {
-  const { page, close } = await world.enter("/console/compare?ns=staging");
-  await page.route("**/configs/pairs?*", (route) => route.fulfill({ status: 404 }));
-  await field(page, "Target").selectOption("prod");
-  await page.getByRole("row", { name: "mail-staging.yaml" }).getByText("Only in source").waitFor();
-  await close();
-});
-
 const markedOption = (page) => page.locator(".switcher option", { hasText: "prod · Has policy" });
 const addPolicy = () =>
   world.server.publish("policy.json", '{"rules": [{"approvals": 1}]}', { groupName: "QUORATE", namespaceId: "prod" });

@@ -7,7 +7,7 @@ import { NARROW } from "../browser.mjs";
 import { configUrl, reviewEdit, tab } from "../config_pages.mjs";
 import { startProcess } from "../grpc_client.mjs";
 import { assertAccessible, button, createUser, enterAs, sendJson, waitForRollouts } from "../management.mjs";
-import { startFixture } from "../user_actions.mjs";
+import { searchBox, startFixture } from "../user_actions.mjs";
 
 const POLLED = { timeout: 45_000 };
 const CLIENTS_TAB = configUrl("common.yaml", "&tab=clients");
@@ -90,22 +90,13 @@ test("the review asks only for the listeners, and leaves out those of a gray rel
   await close();
 });
 
-test("the Clients tab reports an overloaded node and a node of release 0.7.0", async () => {
+test("the Clients tab reports an overloaded node", async () => {
   const { page, close } = await world.enter(configUrl("common.yaml"));
-  const show = async (change) => {
-    await tab(page, "Content").click();
-    await rewrite(page, LIST, change);
-    await tab(page, "Clients").click();
-  };
   const known = { current: 0, outdated: 0, gray: 0, unknown: 0, others: [], totalOthers: 0 };
-  await show((it) => ({ ...it, total: 0, current: 0, clients: [], known, incomplete: ["overloaded"] }));
+  await rewrite(page, LIST, (it) => ({ ...it, total: 0, current: 0, clients: [], known, incomplete: ["overloaded"] }));
+  await tab(page, "Clients").click();
   await page.getByText("may be incomplete: the node is busy").waitFor();
   assert.equal(await page.getByText(/known running clients/i).count(), 0);
-
-  await show((it) => ({ ...it, known: undefined, clients: it.clients.map((old) => ({ ...old, state: undefined })) }));
-  await page.getByText("may be incomplete: a node runs an older release").waitFor();
-  for (const text of [/stuck.*Outdated/, /canary.*Gray release/, /orders.*Current/])
-    await row(page, "Clients", text).waitFor();
   await close();
 });
 
@@ -116,8 +107,9 @@ test("no page takes the empty response of an overloaded node for the absence of 
   const json = { total: 0, withProblems: 0, clients: [], next: null, silentNodes: 0, isCut: true, sdks: {}, incomplete };
   await page.route("**/quorate/v1/clients?*", (route) => route.fulfill({ json }));
   await page.route("**/quorate/v1/clients/keys?*", (route) => route.fulfill({ json: { groups: [], incomplete } }));
-  for (const path of ["clients", "search?q=nothing", "client?name=orders&tab=keys", "client?name=orders"]) {
+  for (const path of ["clients", "search", "client?name=orders&tab=keys", "client?name=orders"]) {
     await page.goto(`/console/${path}`);
+    if (path === "search") await searchBox(page).fill("nothing");
     await page.getByText("The node is too busy to list the clients.").waitFor();
     assert.doesNotMatch(await page.locator(".page").innerText(), /No match|not found|Nothing|No keys|size limit/);
   }

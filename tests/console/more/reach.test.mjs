@@ -105,7 +105,7 @@ test("the review is silent without notes or on 403 and 404, reports gaps, and ne
   };
   for (const [response, expected] of [
     [{ status: 403 }, /^$/],
-    [{ status: 404 }, /^$/],
+    [{ status: 404 }, /incomplete: HTTP 404$/],
     [{ status: 502 }, /incomplete: a node did not respond$/],
     [{ json: { applications: [], incomplete: ["olderNode", "newReason"] } }, /older release; newReason$/],
   ]) {
@@ -283,7 +283,7 @@ test("a team reveals its keys with one audited request per click, and sees no ke
   await close();
 });
 
-test("the Keys tab pages a long list, and names gray releases, unknown versions and an older node", async () => {
+test("the Keys tab pages a long list, and names gray releases and unknown versions", async () => {
   await publish("long.yaml", "a: 1");
   const content = Array.from({ length: 3000 }, (_, at) => `key-${at}: ${"v".repeat(80)}`).join("\n");
   const gray = { dataId: "long.yaml", groupName: "DEFAULT_GROUP", type: "yaml", content };
@@ -306,8 +306,5 @@ test("the Keys tab pages a long list, and names gray releases, unknown versions 
   await button(page, "Refresh").click();
   await row(page, "Held configurations", /Unknown.*may still hold it.*keys are unknown/).waitFor();
   await page.getByText("may be incomplete: a node did not respond").waitFor();
-  await page.route(KEYS, (route) => route.fulfill({ status: 404 }));
-  await button(page, "Refresh").click();
-  await page.getByText("This node must be upgraded").waitFor();
   await close();
 });

@@ -211,7 +211,7 @@ const partial = (clients) => (route) => {
 for (const [name, condition, respond, warning, shown] of [
   ["partial", "are partial", partial(3), "The counts are incomplete", "At least 3, Unknown"],
   ["zero", "are partial and zero", partial(0), "The counts are incomplete", "Unknown, Unknown"],
-  ["older", "are not supported", (route) => route.fulfill({ status: 404 }), "are unavailable", "Unknown, Unknown"],
+  ["failed", "fail to load", (route) => route.fulfill({ status: 500 }), "are unavailable", "Unknown, Unknown"],
   ["slow", "time out", () => undefined, "are unavailable", "Unknown, Unknown"],
 ]) {
   test(`a delete asks first and stays possible if the counts ${condition}`, async () => {

@@ -6,7 +6,7 @@ import { after, before, test } from "node:test";
 import { logIn, logOut } from "../browser.mjs";
 import { assertAccessible, auditRecords, button, createUser, enterAs, waitForRollouts } from "../management.mjs";
 import { NAME, PASSWORD, until } from "../server.mjs";
-import { editor, startFixture } from "../user_actions.mjs";
+import { editor, searchBox, startFixture } from "../user_actions.mjs";
 
 const SECRET = "Hunter2pass";
 
@@ -24,8 +24,6 @@ before(async () => {
 });
 after(() => world?.end());
 
-const input = (page) => page.getByRole("searchbox", { name: "Search by name" });
-
 function recordUrls(page) {
   const urls = [];
   page.on("request", (it) => urls.push(it.url()));
@@ -36,7 +34,7 @@ function recordUrls(page) {
 test("a secret is found by one audited reveal, and reaches no URL or storage", async () => {
   const { page, close } = await world.enter("/console/search", { bypassCSP: true });
   const urls = recordUrls(page);
-  await input(page).fill(SECRET);
+  await searchBox(page).fill(SECRET);
   await page.getByText("masked values and comments were not searched").waitFor();
   await page.getByText("No results").waitFor();
   await assertAccessible(page);
@@ -51,21 +49,21 @@ test("a secret is found by one audited reveal, and reaches no URL or storage", a
   await editor(page, "db.yaml").waitFor();
   await page.goBack();
   await button(page, "Reveal").waitFor();
-  assert.equal(await input(page).inputValue(), "Hunter2");
+  assert.equal(await searchBox(page).inputValue(), "Hunter2");
   assert.equal(urls.filter((it) => it.includes("reveal=true")).length, 2);
   const stored = await page.evaluate(() => JSON.stringify([localStorage, sessionStorage, history.state]));
   assert.doesNotMatch(urls.join() + stored, /Hunter/);
   await logOut(page);
   await logIn(page, NAME, PASSWORD);
-  assert.equal(await input(page).inputValue(), "");
+  assert.equal(await searchBox(page).inputValue(), "");
   await close();
 });
 
-test("an old link finds a key in another spelling, and loses its text", async () => {
-  const { page, close } = await world.enter("/console/search?q=db.pool.max-size", { bypassCSP: true });
+test("a key is found in another spelling", async () => {
+  const { page, close } = await world.enter("/console/search", { bypassCSP: true });
+  await searchBox(page).fill("db.pool.max-size");
   await page.locator("mark", { hasText: "maxSize" }).waitFor();
   await page.getByText("could not be parsed: 1.").waitFor();
-  assert.equal(new URL(page.url()).search, "");
   await assertAccessible(page);
   await close();
 });
@@ -75,36 +73,19 @@ test("the config list passes its filter to the search, which finds services by n
   await page.getByRole("link", { name: "Search contents" }).click();
   const service = page.getByRole("link", { name: /billing.*Service/ });
   await service.waitFor();
-  await input(page).fill("127.9");
+  await searchBox(page).fill("127.9");
   await page.getByText("No results").waitFor();
-  await input(page).fill("127.0");
+  await searchBox(page).fill("127.0");
   assert.doesNotMatch(await service.getAttribute("href"), /127/);
   await close();
 });
 
 test("a user with only masked read learns of skipped values, but cannot reveal them", async () => {
   await createUser(world.server, "support", { "public:*:config/*": "m" });
-  const { page, close } = await enterAs(world, "support", "/console/search?q=absent");
+  const { page, close } = await enterAs(world, "support", "/console/search");
+  await searchBox(page).fill("absent");
   await page.getByText("Searching them requires read permission.").waitFor();
   assert.equal(await button(page, "Reveal").count(), 0);
-  await close();
-});
-
-test("only an unrevealed search falls back to GET on an older node", async () => {
-  const { page, close } = await world.enter("/console/search");
-  await input(page).fill(SECRET);
-  await button(page, "Reveal").waitFor();
-  const urls = recordUrls(page);
-  await page.route("**/quorate/v1/search?*", (route) =>
-    route.request().method() === "POST"
-      ? route.fulfill({ status: 405, headers: { "Quorate-Error": "invalid_request" } })
-      : route.continue(),
-  );
-  await button(page, "Reveal").click();
-  await page.getByText("This node runs an older release").waitFor();
-  await input(page).fill("maxSize");
-  await page.getByRole("link", { name: "maxSize: 5" }).waitFor();
-  assert.doesNotMatch(urls.join(), /Hunter/);
   await close();
 });
 
@@ -113,7 +94,7 @@ test("a proxy's 404 or 405 never moves the text into a URL", async () => {
     const { page, close } = await world.enter("/console/search");
     const urls = recordUrls(page);
     await page.route("**/quorate/v1/search?*", (route) => route.fulfill({ status, json: { status } }));
-    await input(page).fill(SECRET);
+    await searchBox(page).fill(SECRET);
     await page.getByText("A proxy must allow POST").waitFor();
     assert.doesNotMatch(urls.join(), /Hunter/);
     await close();
@@ -133,7 +114,8 @@ test("a match stays selected in the masked view and after a reveal", async () =>
   const content = `# mail\n\nmail:\n  password: Other2pass\n  relay:\n    host: smtp1\n    port: 25\n`;
   await world.server.publish("mail.yaml", content, { type: "yaml" });
   for (const isRevealed of [false, true]) {
-    const { page, close } = await world.enter("/console/search?q=smtp1");
+    const { page, close } = await world.enter("/console/search");
+    await searchBox(page).fill("smtp1");
     const selected = (text) => page.locator(".cm-activeLine").getByText(text).waitFor();
     if (isRevealed) await button(page, "Reveal").click();
     await page.getByRole("link", { name: isRevealed ? "host: smtp1" : "host = smtp1" }).click();
@@ -147,9 +129,10 @@ test("a match stays selected in the masked view and after a reveal", async () =>
 
 test("only a user who may not read the whole scope is told that results may be partial", async () => {
   await createUser(world.server, "team", { "public:DEFAULT_GROUP:config/*": "r" });
-  for (const path of ["/console/search?q=password", "/console/configs?unused=30d"]) {
+  for (const path of ["/console/search", "/console/configs?unused=30d"]) {
     for (const user of ["team", undefined]) {
       const { page, close } = await (user ? enterAs(world, user, path) : world.enter(path));
+      if (path === "/console/search") await searchBox(page).fill("password");
       await page.getByRole("link", { name: /\.yaml/ }).first().waitFor();
       assert.equal(await page.getByText("Configurations that you cannot read").count(), user ? 1 : 0, path);
       await close();

@@ -5,7 +5,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
 
-import { startFixture, editor } from "../user_actions.mjs";
+import { editor, searchBox, startFixture } from "../user_actions.mjs";
 
 let world;
 before(async () => (world = await startFixture(3)));
@@ -37,7 +37,8 @@ test("search finds a service by name or instance address from any page", async (
 test("search links to further matches when many lines match", async () => {
   const lines = Array.from({ length: 20 }, (_, at) => `key-${at}=needle`);
   await world.server.publish("haystack.properties", lines.join("\n"), { type: "properties" });
-  const { page, close } = await world.enter("/console/search?q=needle");
+  const { page, close } = await world.enter("/console/search");
+  await searchBox(page).fill("needle");
   await page.getByRole("link", { name: "key-4=needle" }).waitFor();
   assert.equal(await page.getByRole("link", { name: "key-5=needle" }).count(), 0);
   await page.getByRole("link", { name: "More matches" }).click();

@@ -78,15 +78,6 @@ async function openVersion(page, index) {
   return page.getByRole("dialog");
 }
 
-/** Answers the request fields that release 0.7.0 lacks as that release does. */
-const imitateOlderNode = (page) =>
-  page.route("**/quorate/v1/changes/rollback", (route) => {
-    const { dryRun, redeliver, requestApproval } = route.request().postDataJSON();
-    if (!requestApproval && (!dryRun || redeliver)) return route.fallback();
-    const error = requestApproval ? "unknown field `requestApproval`" : "dryRun requires redeliver";
-    return route.fulfill({ status: 400, headers: { "Quorate-Error": "invalid_request" }, json: { error } });
-  });
-
 test("the Changes page undoes an approved change and redelivers it, without approval or a reveal", async (t) => {
   await prepare("changes");
   const id = await publishApproved("changes");
@@ -235,18 +226,16 @@ test("returning to a version fails if the config changes during the review", asy
   await close();
 });
 
-test("an older node rolls back without a dry run, and reports what it cannot do", async () => {
-  await prepare("mixed", { dataId: "app.yaml", approvals: 1 });
-  const { page, close } = await enterAs(world, "developer", "/console/changes?ns=mixed");
-  await imitateOlderNode(page);
-  await button(page.getByRole("row", { name: /db\.yaml.*Updated/ }), "Roll back").click();
-  await submit(page.getByRole("dialog"), "Roll back");
-  assert.equal(await content("mixed", "db.yaml"), version(1));
+test("a rollback becomes a request for approval if the policy changes during the review", async () => {
+  await prepare("tightened", { group: "OTHER" });
+  const { page, close } = await enterAs(world, "developer", "/console/changes?ns=tightened");
   const form = await openNewest(page);
+  await button(form, "Roll back").click({ trial: true });
+  const rules = { namespaceId: "tightened", groupName: "QUORATE", type: "json" };
+  await server.publish("policy.json", JSON.stringify({ rules: [{ approvals: 1 }] }), rules);
   await button(form, "Roll back").click();
   await form.getByText("The policy requires approval by another user.").waitFor();
-  await button(form, "Request approval").click();
-  await form.getByText("The node runs an older release").waitFor();
-  assert.equal(await content("mixed"), version(2));
+  await submit(form, "Request approval");
+  assert.equal(await content("tightened"), version(2));
   await close();
 });

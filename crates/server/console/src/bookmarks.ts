@@ -35,7 +35,7 @@ function targetOf(route: string, param: (...names: string[]) => string): Target 
     case "configrollback":
       return config("history", { page: "changes", query: { q: id } });
     case "listeningtoquery":
-      return config("listeners", { page: "listeners", query: { address: param("ip") } });
+      return config("clients", { page: "client", query: { id: param("ip") } });
     case "servicemanagement":
       return { page: "services", query: { q: param("serviceNameParam", "groupNameParam") } };
     case "servicedetail":

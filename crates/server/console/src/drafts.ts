@@ -9,7 +9,7 @@ import { onSessionEvent } from "./session.ts";
 const FIELDS = ["content", "type", "description", "tags", "application"] as const;
 
 export interface Draft extends ConfigVersion {
-  /** The version that the edits are based on. Absent for a new config, and in drafts saved by release 0.2. */
+  /** The version that the edits are based on. Absent for a new config. */
   origin?: ConfigVersion | undefined;
   /** Set once the draft has been edited after a merge that discarded another user's changes. */
   isOverwriting?: boolean;

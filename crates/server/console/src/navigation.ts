@@ -37,7 +37,7 @@ export const NAVIGATION: readonly NavigationGroup[] = [
         page: "clients",
         label: "navClients",
         icon: "listeners",
-        subpages: ["client", "listeners"],
+        subpages: ["client"],
         isAllowed: () => readsConfigs() || canAnywhere("r", "services"),
       },
     ],
@@ -77,7 +77,7 @@ export const NAVIGATION: readonly NavigationGroup[] = [
         kind: "services",
         isAllowed: () => canAnywhere("r", "services"),
       },
-      { page: "locks", label: "navLocks", icon: "lock", isAllowed: () => me.value?.locks?.includes("r") ?? true },
+      { page: "locks", label: "navLocks", icon: "lock", isAllowed: () => me.value?.locks.includes("r") ?? true },
     ],
   },
   {

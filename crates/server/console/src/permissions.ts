@@ -59,7 +59,7 @@ export function can(action: Action, resource: Resource): boolean {
   if ("area" in resource) return current.areas[resource.area]?.includes(action) ?? false;
   const { namespace, kind } = resource;
   if (!Object.hasOwn(current.namespaces, namespace)) return current.mode !== "enforce";
-  const actions = (kind && current.permissions?.[namespace]?.[kind]) ?? current.namespaces[namespace];
+  const actions = (kind && current.permissions[namespace]?.[kind]) ?? current.namespaces[namespace];
   return includes(actions ?? "", action);
 }
 
@@ -70,7 +70,7 @@ export function canAnywhere(action: Action, kind?: ResourceKind): boolean {
 }
 
 /** Returns whether the node serves MCP servers and agents. True if unknown. */
-export const hasAiRegistry = (): boolean => me.value === undefined || me.value.aiRegistry === true;
+export const hasAiRegistry = (): boolean => me.value === undefined || me.value.aiRegistry;
 
 /** Returns a permission check for one resource. It uses the namespace's permissions until the key's load. */
 export function useCan(key: ResourceKey): (action: Action) => boolean {

@@ -24,7 +24,6 @@ export const PAGES = [
   "gray",
   "clients",
   "client",
-  "listeners",
   "locks",
   "changes",
   "compare",

@@ -109,10 +109,8 @@ export function CurrentPage(): JSX.Element {
       return <GrayReleasesPage />;
     case "clients":
       return <ClientsPage />;
-    case "client":
-    case "listeners": {
-      // Bookmarks have the form `listeners?address=IP`.
-      const client = queryParam("id") || queryParam("address");
+    case "client": {
+      const client = queryParam("id");
       const selected = client || queryParam("name");
       if (selected === "" && queryParam("unnamed") === "") return <ClientsPage />;
       return <ClientPage key={`${selected} ${scope.value}`} client={selected} isApplication={client === ""} />;

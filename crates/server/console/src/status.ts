@@ -39,7 +39,7 @@ export async function pollStatus(): Promise<void> {
       failures = 0;
     } catch (error) {
       const hasResponded = error instanceof ApiError && !UNREACHABLE_STATUSES.has(error.status);
-      // During an upgrade, a node of an older release responds with 404.
+      // A node that responds with an error is reachable, but its status is unknown.
       if (hasResponded) clusterStatus.value = undefined;
       failures = hasResponded ? 0 : failures + 1;
     }

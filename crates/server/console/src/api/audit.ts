@@ -9,7 +9,7 @@ const PATH = "/quorate/v1/audit";
 export const OUTCOMES = ["done", "refused", "observed", "failed", "unfinished"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
-/** The named actions. Records from releases up to 0.8 can have the method and path of a request instead. */
+/** The named actions. Stored records of 0.8.0 and earlier can have the method and path of a request instead. */
 export const ACTIONS = [
   "read",
   "write",

@@ -41,11 +41,6 @@ export const isPolicyRejection = (error: unknown): error is ApiError =>
 /** Returns whether a policy or a running rollout rejected a write. */
 export const isBlockedWrite = (error: unknown): boolean =>
   isPolicyRejection(error) || hasErrorCode(error, "in_rollout");
-/** Returns whether a node of an older release rejected a request field. No code identifies that. */
-export const isOlderNode = (error: unknown): boolean =>
-  hasErrorCode(error, "invalid_request") && /unknown field|dryRun requires/.test(error.message);
-/** Returns whether a node has the route only with other methods. A proxy's 405 has no error code. */
-export const lacksMethod = (error: unknown): boolean => hasErrorCode(error, "invalid_request") && error.status === 405;
 export const isQuorumError = (error: unknown): boolean => hasErrorCode(error, "no_leader", "no_quorum");
 export const isUnreachable = (error: unknown): boolean => hasErrorCode(error, "unreachable");
 export const isAlreadyExists = (error: unknown): boolean => hasErrorCode(error, "already_exists");

@@ -1,6 +1,5 @@
 // Config API: list, read, publish, delete and check syntax.
 
-import { t } from "../i18n.ts";
 import type { ContentWarning } from "./content_warnings.ts";
 import { requestJson, requestData } from "./client.ts";
 import { noteOmissions } from "./kinds.ts";
@@ -120,8 +119,6 @@ export async function findConfigs(
 ): Promise<Page<ConfigSummary> & { unused: UnusedBasis | undefined }> {
   const params = { ...filterParams(filter), skip: page * size, limit: size };
   const { total, configs, unused } = await requestJson("GET", LIST, { params, signal });
-  // An older node ignores the parameter and lists everything.
-  if (filter.unused && unused === undefined) throw new Error(t("unusedUnsupported"));
   return { total: total ?? 0, items: configs.map(toSummary), unused };
 }
 

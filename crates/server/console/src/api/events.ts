@@ -60,7 +60,7 @@ export async function pollEvents(): Promise<void> {
         hasFailed = true;
         // Render pages even if events are unavailable.
         isEventFeedReady.value = true;
-        // A node that runs another release may reject the cursor.
+        // A rejected cursor would fail every later poll too.
         if (cause instanceof ApiError && cause.status === 400) after = undefined;
         await new Promise((resolve) => setTimeout(resolve, backoffMs));
         backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS);

@@ -8,8 +8,7 @@ const PATH = "/quorate/v1/login";
 
 /** Returns the names of the issuers that offer browser login. */
 export async function listLoginIssuers(): Promise<string[]> {
-  const response = await requestJson("GET", PATH, { isAnonymous: true });
-  return response?.issuers ?? [];
+  return (await requestJson("GET", PATH, { isAnonymous: true })).issuers;
 }
 
 /** Redirects the browser to the provider's login page. */

@@ -24,17 +24,15 @@ export interface KnownClients extends Pick<Schemas["Clients"], "silentNodes"> {
   items: KnownClient[];
   /** The number of clients, which can exceed the length of `items`. */
   total: number;
-  /** The number of clients in each state. A node of release 0.7.0 omits it. */
+  /** The number of clients in each state. */
   known: Record<HoldingState, number> | undefined;
   incomplete: HoldingGap[];
   isMissing: boolean;
   suggestion: Schemas["Clients"]["suggestion"];
 }
 
-function fromListener({ application = "", nameSource = "unknown", ...listener }: Listener): KnownClient {
-  // A node of release 0.7.0 omits `state`.
-  const { state = listener.isCurrent ? "current" : "outdated" } = listener;
-  return { ...listener, application, nameSource, state, isListening: true, isAbsent: false, lastReadMs: null };
+function fromListener({ state = "unknown", ...listener }: Listener): KnownClient {
+  return { ...listener, state, isListening: true, isAbsent: false, lastReadMs: null };
 }
 
 /** Returns a config's listeners and its other running clients. The request surveys the clients of all nodes. */
@@ -47,7 +45,7 @@ export async function getKnownClients(key: ConfigKey, signal: AbortSignal): Prom
     items: [...page.clients.map(fromListener), ...others],
     total: page.total + (known?.totalOthers ?? 0),
     known,
-    incomplete: known === undefined ? ["olderNode"] : incomplete,
+    incomplete,
     silentNodes,
     isMissing,
     suggestion,

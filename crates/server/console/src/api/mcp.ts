@@ -78,8 +78,8 @@ export interface McpServer extends AiKey {
   versions: AiVersion[];
   backends: McpEndpoint[];
   frontends: McpEndpoint[];
-  /** Includes the addresses that are down. `undefined` on older nodes. */
-  fixedAddresses: McpEndpoint[] | undefined;
+  /** Includes the addresses that are down. */
+  fixedAddresses: McpEndpoint[];
   specification: McpSpecification;
 }
 
@@ -112,7 +112,7 @@ export async function getMcpServer(key: AiKey, version: string, options: ReadOpt
   const { namespace, name } = key;
   const params = { namespaceId: namespace, mcpName: name, version: version || undefined, withHealth: "true" };
   const detail = await getDocument(PATH, params, options);
-  const { toolSpec, resourceSpec, fixedAddresses } = detail;
+  const { toolSpec, resourceSpec } = detail;
   return {
     namespace,
     name,
@@ -124,7 +124,7 @@ export async function getMcpServer(key: AiKey, version: string, options: ReadOpt
       .toReversed(),
     backends: asObjects(detail["backendEndpoints"]).map(toEndpoint),
     frontends: asObjects(detail["frontendEndpoints"]).map(toEndpoint),
-    fixedAddresses: fixedAddresses === undefined ? undefined : asObjects(fixedAddresses).map(toEndpoint),
+    fixedAddresses: asObjects(detail["fixedAddresses"]).map(toEndpoint),
     specification: {
       server: omit(detail, COMPUTED_FIELDS),
       tools: isObject(toolSpec) ? toolSpec : undefined,

@@ -1,6 +1,6 @@
 // Promotion API: compares two configs by key, and merges the selected keys.
 
-import { isNotFound, requestJson } from "./client.ts";
+import { requestJson } from "./client.ts";
 import { type ConfigKey, keyParams } from "./configs.ts";
 import type { ResponseOf, Schemas, Variants } from "./schema.ts";
 
@@ -10,14 +10,8 @@ export type Promotion = ResponseOf<"POST", "/quorate/v1/configs/promotion">;
 
 /** Returns the configs that correspond although their names differ, such as `a-staging.yaml` and `a-prod.yaml`. */
 export async function listPairs(from: string, to: string, signal: AbortSignal): Promise<Schemas["ProfilePair"][]> {
-  try {
-    const params = { namespace: from, toNamespace: to };
-    return (await requestJson("GET", "/quorate/v1/configs/pairs", { params, signal })).pairs;
-  } catch (error) {
-    // During an upgrade, a node of an older release has no pairs.
-    if (isNotFound(error)) return [];
-    throw error;
-  }
+  const params = { namespace: from, toNamespace: to };
+  return (await requestJson("GET", "/quorate/v1/configs/pairs", { params, signal })).pairs;
 }
 
 interface PromotionOptions {

@@ -1,7 +1,7 @@
 // Search for a text or key in data IDs and config content.
 
 import { t } from "../i18n.ts";
-import { ApiError, isUnreachable, lacksMethod, requestJson } from "./client.ts";
+import { ApiError, isUnreachable, requestJson } from "./client.ts";
 import type { CursorPage } from "./history.ts";
 import type { Schemas } from "./schema.ts";
 
@@ -9,8 +9,6 @@ export type Match = Schemas["Matches"]["matches"][number];
 
 /** What one page did not search completely. */
 export interface Skipped extends Omit<Schemas["Matches"], "matches" | "next"> {
-  /** Set if the node neither matches keys nor counts `masked`. */
-  isOlderNode?: true;
   /** The cursor of the page. */
   page: string | undefined;
 }
@@ -41,13 +39,7 @@ export async function search(
   } catch (cause) {
     // The default message for a POST warns about a write.
     if (isUnreachable(cause)) throw new ApiError(0, 0, t("noResponse"), 0, "unreachable");
-    if (!lacksMethod(cause)) {
-      const isBlocked = cause instanceof ApiError && [404, 405].includes(cause.status);
-      throw isBlocked ? new Error(t("searchBlocked"), { cause }) : cause;
-    }
-    if (reveal) throw new Error(t("searchOlderNode"), { cause });
+    const isBlocked = cause instanceof ApiError && [404, 405].includes(cause.status);
+    throw isBlocked ? new Error(t("searchBlocked"), { cause }) : cause;
   }
-  // During an upgrade, a node of release 0.6.0 accepts the text only in the URL.
-  const { matches, next, ...skipped } = await requestJson("GET", ROUTE, { params: { ...params, text }, signal });
-  return { items: [...matches, { ...skipped, page: after, isOlderNode: true }], next };
 }

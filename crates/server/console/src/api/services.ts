@@ -56,8 +56,8 @@ export type UnhealthyCause = NonNullable<Schemas["ServiceEvents"]["events"][numb
 export type Instance = Schemas["Instances"]["instances"][number];
 
 export interface InstanceList extends Page<Instance> {
-  /** The counts of the whole service, regardless of the filter. Absent if an older node responds during an upgrade. */
-  service: ServiceRow | undefined;
+  /** The counts of the whole service, regardless of the filter. */
+  service: ServiceRow;
 }
 
 /** Returns the matching instances of all clusters, unhealthy ones first. */

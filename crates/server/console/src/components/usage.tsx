@@ -20,13 +20,13 @@ export const CLIENT_COLUMNS = ["application", "address", "user", "clientSdk"] as
 export const readerKey = (reader: Reader): string => JSON.stringify({ ...reader, lastSeen: 0 });
 
 interface ClientRowProps {
-  client: Partial<Reader> & Pick<Reader, "address" | "protocol"> & { clientId?: string };
+  client: Partial<Reader> & Pick<Reader, "application" | "nameSource" | "address" | "protocol"> & { clientId?: string };
   /** The cell after `CLIENT_COLUMNS`. */
   children: ComponentChildren;
 }
 
 export function ClientRow({ client, children }: ClientRowProps): JSX.Element {
-  const { application = "", nameSource = "unknown", address, port, user, sdk, protocol, clientId } = client;
+  const { application, nameSource, address, port, user, sdk, protocol, clientId } = client;
   return (
     <tr>
       <td>

@@ -128,7 +128,6 @@ export const CLIENTS = {
   clientsConnected: ["{n} connected", "{n} 个已连接"],
   clientConnected: ["Connected", "已连接"],
   clientCrashes: ["Crashes in the last hour: {n}", "最近 1 小时崩溃 {n} 次"],
-  applicationsUnsupported: ["This node must be upgraded to list applications.", "此节点需要升级才能列出应用。"],
   clientProcesses: ["Processes", "进程"],
   clientProcessCount: ["{n} processes", "{n} 个进程"],
   clientSeenSince: ["Seen since {time}", "自 {time} 起可见"],

@@ -157,10 +157,6 @@ export const COMMON = {
     "Configurations that may define this key, but could not be parsed: {n}.",
     "有 {n} 个配置可能定义了该配置项，但无法解析。",
   ],
-  searchOlderNode: [
-    "This node runs an older release, so keys and masked values were not searched.",
-    "该节点版本较旧，配置项和脱敏值未被搜索。",
-  ],
   searchBlocked: [
     "The search was not accepted. A proxy must allow POST /quorate/v1/search.",
     "搜索被拒绝。代理必须允许 POST /quorate/v1/search。",

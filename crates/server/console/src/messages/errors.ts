@@ -48,10 +48,6 @@ export const ERRORS = {
     "This operation requires feature level {required}, but the cluster is at level {current}. Upgrade all nodes first.",
     "此操作需要功能级别 {required}，而集群当前为 {current}。请先升级所有节点。",
   ],
-  errorOlderNode: [
-    "The node runs an older release that does not support this request.",
-    "节点版本较旧，不支持此请求。",
-  ],
   errorUnavailable: ["Temporarily unavailable: {reason}", "服务暂时不可用：{reason}"],
   errorConflict: ["Conflict: {reason}", "操作冲突：{reason}"],
   errorNotFound: ["Not found: {reason}", "资源不存在：{reason}"],

@@ -76,5 +76,4 @@ export const REACH = {
   receivedNoMatch: ["No keys match the filter.", "没有符合筛选条件的配置项。"],
   receivedNone: ["No keys", "没有配置项"],
   receivedNoneText: ["No running client holds a configuration that you may read.", "运行中的客户端未持有你有权读取的配置。"],
-  receivedUnsupported: ["This node must be upgraded to list keys.", "此节点需要升级才能列出配置项。"],
 } as const;

@@ -187,5 +187,4 @@ export const SERVICES = {
   oneService: ["{n} service", "{n} 个服务"],
   serviceStatusProblems: ["Down or degraded", "不可用或部分可用"],
   servicesIntro: ["Registered services, and how many of their instances receive traffic.", "已注册的服务及其正在接收流量的实例数。"],
-  serviceStatusUnknown: ["Unknown", "未知"],
 } as const;

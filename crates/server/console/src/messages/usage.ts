@@ -44,5 +44,4 @@ export const USAGE = {
     "Configurations that you cannot read are not listed, even with masked read permission.",
     "未列出没有读权限的配置。",
   ],
-  unusedUnsupported: ["This node must be upgraded to list unused configurations.", "此节点需要升级才能列出未使用的配置。"],
 } as const;

@@ -26,7 +26,7 @@ export function IdentityProviders({ access, onChange }: AccessProps): JSX.Elemen
       <td>
         <span class="inline">
           <span class="row-name">{name}</span>
-          {isForLogin === true && <Badge tone="info">{t("providerSso")}</Badge>}
+          {isForLogin && <Badge tone="info">{t("providerSso")}</Badge>}
         </span>
       </td>
       <td class="grow mono">{url}</td>

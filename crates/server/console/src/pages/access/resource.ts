@@ -80,7 +80,7 @@ export function namespaceWarning(resource: string, namespaces: Namespace[]): str
 
 /**
  * Returns the builder's fields for a denial, whose resource is a key, a namespace, a cluster area or `*`.
- * Older nodes report a key as `namespace:group`.
+ * A denial that a node has read from a stored audit record can name a key as `namespace:group`.
  * Returns `undefined` if only an administrator can make the request.
  */
 export function resourceForDenial({ resource }: Denial, namespaces: Namespace[]): ResourceForm | undefined {

@@ -24,7 +24,6 @@ async function getImpact(revocation: Revocation, name: string): Promise<Impact> 
     const { clients, instances } = revocation === "password" ? withPassword : all;
     return { clients, instances, isPartial };
   } catch {
-    // The request timed out or failed, or the node runs an earlier release.
     return "unknown";
   }
 }

@@ -25,8 +25,8 @@ export interface EndpointForm {
 export function initialEndpoint(base: McpServer | undefined, isEdit: boolean): EndpointForm {
   const reference = asObject(asObject(base?.specification.server["remoteServerConfig"])["serviceRef"]);
   const [group, service] = [asText(reference["groupName"]), asText(reference["serviceName"])];
-  const fixed = base?.fixedAddresses;
-  const first = fixed?.[0] ?? base?.backends[0];
+  const fixed = base?.fixedAddresses ?? [];
+  const first = fixed[0] ?? base?.backends[0];
   const form = {
     scheme: asText(reference["transportProtocol"]) || "http",
     address: first?.address ?? "",
@@ -39,7 +39,7 @@ export function initialEndpoint(base: McpServer | undefined, isEdit: boolean): E
   if (!isOwn) return { ...form, group, service, source: isEdit ? "keep" : "service" };
   if (isEdit) return { ...form, source: "keep" };
   // One request can set only one fixed address.
-  if (fixed === undefined || fixed.length > 1) return { ...form, source: "unset" };
+  if (fixed.length > 1) return { ...form, source: "unset" };
   return { ...form, source: fixed.length === 1 ? "direct" : "registered" };
 }
 

@@ -62,7 +62,7 @@ export function ActivityCard({ clients }: { clients: Client[] }): JSX.Element {
   useServerEvents(query.refetch, (events) => events.configs.some((it) => keys.some((key) => isEventFor(it, key))));
   const changes = query.data?.flatMap((it) => it.items) ?? [];
   const crashes = clients.flatMap((client) =>
-    (client.processes ?? []).flatMap(({ end }) => (end?.kind === "connectionLost" ? { client, time: end.timeMs } : [])),
+    client.processes.flatMap(({ end }) => (end?.kind === "connectionLost" ? { client, time: end.timeMs } : [])),
   );
   const rows = [
     ...crashes.toSorted(newestFirst).slice(0, MAX_ROWS),

@@ -50,8 +50,7 @@ function ProcessStatus({ end, isConnected, lastSeenMs, items }: Client): JSX.Ele
 }
 
 function ProcessRow({ client }: { client: Client }): JSX.Element {
-  // An older node omits the fields that have defaults.
-  const { items, totalItems, sourceAddresses, crashes = 0, processes = [], namespaces = [] } = client;
+  const { items, totalItems, sourceAddresses, crashes, processes, namespaces } = client;
   // The problem of an item is shown in the item's row.
   const ofItems = new Set(items?.map((it) => JSON.stringify(it.finding)));
   const running = processes.filter((it) => !it.end);

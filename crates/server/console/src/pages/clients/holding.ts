@@ -18,7 +18,7 @@ export const HOLDING_TONES: Record<HoldingState, Tone> = {
 const ROLLOUT_RELEASE = "rollout";
 
 interface Holding {
-  /** Absent for a process that has ended, and on a node of release 0.7.0. */
+  /** Absent for a process that has ended. */
   state?: HoldingState | undefined;
   grayRelease?: string | null | undefined;
 }

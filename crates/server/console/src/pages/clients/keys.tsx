@@ -3,7 +3,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isNotFound } from "../../api/client.ts";
 import { getReceivedKeys, type KeysSelection, type ReceivedKeys, type ReceiverGroup } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Status } from "../../components/badge.tsx";
@@ -136,7 +135,6 @@ export function KeysTab(selection: KeysSelection): JSX.Element {
   // A reveal is not a query, so that only a click sends the audited request. It ends with the result that it covers.
   const [reveal, setReveal] = useState<{ masked: ReceivedKeys; keys: ReceivedKeys }>();
   const [isRevealing, setRevealing] = useState(false);
-  if (isNotFound(query.error)) return <Alert tone="neutral">{t("receivedUnsupported")}</Alert>;
   const refresh = (
     <button type="button" class="button small" aria-busy={query.isLoading} onClick={query.refetch}>
       {t("receivedRefresh")}

@@ -5,7 +5,6 @@ import { useState } from "preact/hooks";
 
 import { type Application, type Client, type ClientList, type ClientQuery, isRevocation } from "../../api/clients.ts";
 import { isAboutService, type Problem, type ProblemReport } from "../../api/problems.ts";
-import { Alert } from "../../components/alert.tsx";
 import { ApplicationLink } from "../../components/application.tsx";
 import { Status } from "../../components/badge.tsx";
 import { Filters } from "../../components/filters.tsx";
@@ -35,8 +34,7 @@ interface Verdict {
 }
 
 function verdictOf(application: Application, problems: Problem[]): Verdict {
-  // An older node omits `services` and `withOwnProblems`.
-  const { services = [], withOwnProblems = application.withProblems } = application;
+  const { services, withOwnProblems } = application;
   const serviceProblems = problems.filter((problem) => services.some((it) => isAboutService(problem, it)));
   return { application, ailingClients: withOwnProblems, serviceProblems };
 }
@@ -49,7 +47,7 @@ const rank = (it: Verdict): number => (hasProblems(it) ? 0 : it.application.cras
 function Row({ verdict, members }: { verdict: Verdict; members: Client[] }): JSX.Element {
   const { application, ailingClients, serviceProblems } = verdict;
   const { name, nameSource, namespaces, clients, connected, withProblems, crashes, sdks } = application;
-  const { withOldPassword = 0, expiringCredential } = application;
+  const { withOldPassword, expiringCredential } = application;
   const [worst] = serviceProblems;
   const findings = members.flatMap((it) => it.findings);
   const revocation = findings.find(isRevocation);
@@ -110,10 +108,9 @@ interface ApplicationsProps {
 
 function Applications({ filter, onlyProblems, problems }: ApplicationsProps): JSX.Element {
   const [skip, setSkip] = useState(0);
-  const render = ({ applications, clients, sdks, total }: ClientList, report: ProblemReport) => {
-    if (total > 0 && applications === undefined) return <Alert tone="warn">{t("applicationsUnsupported")}</Alert>;
+  const render = ({ applications = [], clients, sdks }: ClientList, report: ProblemReport) => {
     const ofServices = report.problems.filter(({ subject }) => subject.type === "service" || subject.type === "starts");
-    const all = (applications ?? []).map((it) => verdictOf(it, ofServices));
+    const all = applications.map((it) => verdictOf(it, ofServices));
     const shown = (onlyProblems ? all.filter(hasProblems) : all).toSorted((a, b) => rank(a) - rank(b));
     // For example, persistent instances have no client.
     const others = ofServices.length - new Set(all.flatMap((it) => it.serviceProblems)).size;
@@ -141,7 +138,7 @@ function Applications({ filter, onlyProblems, problems }: ApplicationsProps): JS
         <div class="inline">
           <p class="muted">{t("clientsSummary", counts)}</p>
           {othersLink}
-          {!onlyProblems && <SdkCounts sdks={sdks ?? {}} />}
+          {!onlyProblems && <SdkCounts sdks={sdks} />}
         </div>
         <Table class="clients" label={t("navClients")} columns={COLUMNS}>
           {shown.slice(skip, skip + PAGE_SIZE).map((it) => (

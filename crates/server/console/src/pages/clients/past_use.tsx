@@ -12,7 +12,6 @@ import { RelativeTime } from "../../components/time.tsx";
 import { CLIENT_COLUMNS, ClientRow, observationText, readerKey } from "../../components/usage.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { queryParam } from "../../router.ts";
 import { describeUse } from "../config/usage.tsx";
 
 function Report({ report }: { report: ReadersReport }): JSX.Element {
@@ -45,8 +44,7 @@ function Readers({ configKey }: { configKey: ConfigKey }): JSX.Element {
 
 /** A collapsed section, which fetches the readers whenever it is opened. */
 export function PastUse({ configKey }: { configKey: ConfigKey }): JSX.Element {
-  // Earlier releases had a Readers tab.
-  const [isOpen, setOpen] = useState(queryParam("tab") === "readers");
+  const [isOpen, setOpen] = useState(false);
   return (
     <details class="past-use" open={isOpen} onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>

@@ -35,7 +35,6 @@ const findInstances = (service: ItemName, signal: AbortSignal): Promise<Instance
 
 function ServiceState({ list }: { list: InstanceList | null }): JSX.Element {
   if (list === null) return <Status>{t("itemStatus_absent")}</Status>;
-  if (list.service === undefined) return <Status>{t("serviceStatusUnknown")}</Status>;
   return (
     <>
       <ServiceStatusLabel service={list.service} />

@@ -99,9 +99,9 @@ export function ClusterPage(): JSX.Element {
   return (
     <Page title={t("navCluster")} description={t("clusterDescription")}>
       <LoadState query={cluster}>
-        {({ members, nodeId, problems, release, revision, term }) => (
+        {({ members, nodeId, release, revision, term }) => (
           <>
-            <Alarms problems={problems} />
+            <Alarms />
             <div class="stats">
               <HealthStats />
               <Stat label={t("raftTerm")} value={term} note={t("raftTermNote")} />

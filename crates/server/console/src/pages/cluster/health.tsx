@@ -94,22 +94,10 @@ function AlarmAlert({ alarm: { code, nodes, message } }: { alarm: Alarm }): JSX.
   );
 }
 
-/** Lists the alarms. `problems` is their English text, for a node of an older release that reports no codes. */
-export function Alarms({ problems }: { problems: readonly string[] }): JSX.Element {
-  const alarms = clusterStatus.value?.alarms;
-  if (alarms === undefined)
-    return (
-      <>
-        {problems.map((it) => (
-          <Alert key={it} tone="warn">
-            {it}
-          </Alert>
-        ))}
-      </>
-    );
+export function Alarms(): JSX.Element {
   return (
     <>
-      {alarms.map((it) => (
+      {clusterStatus.value?.alarms.map((it) => (
         <AlarmAlert key={`${it.code} ${it.message}`} alarm={it} />
       ))}
     </>

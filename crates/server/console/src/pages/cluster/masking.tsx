@@ -50,7 +50,7 @@ interface MaskingProps {
 /** Shows the stored state. Toggling it only opens the dialog, because the change can need approval. */
 export function MaskingSwitch({ namespace, isOn, onToggle }: MaskingProps & { onToggle: () => void }): JSX.Element {
   // Other users may be unable to see that masking is on.
-  if (!me.value?.permissions?.[namespace]?.isAdministered) return <>{isOn ? t("maskingOn") : "–"}</>;
+  if (!me.value?.permissions[namespace]?.isAdministered) return <>{isOn ? t("maskingOn") : "–"}</>;
   const toggle = (event: Event) => {
     event.preventDefault();
     onToggle();

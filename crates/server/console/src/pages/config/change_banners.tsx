@@ -2,7 +2,6 @@
 
 import type { JSX } from "preact";
 
-import { isNotFound } from "../../api/client.ts";
 import { type ConfigKey, keyParams } from "../../api/configs.ts";
 import { getPolicy, type KeyPolicy, policyKey } from "../../api/policy.ts";
 import { awaitsReview, listAllRollouts, type Rollout } from "../../api/rollouts.ts";
@@ -26,22 +25,16 @@ export interface ChangeControl {
   rollouts: Rollout[];
 }
 
-async function load(key: ConfigKey, signal: AbortSignal): Promise<ChangeControl | undefined> {
-  try {
-    const [status, open] = await Promise.all([
-      getPolicy(key, signal),
-      listAllRollouts({ ...keyParams(key), state: "open" }, signal),
-    ]);
-    const rollouts = open.toSorted((a, b) => Number(a.state === "pending") - Number(b.state === "pending"));
-    return { policy: status.key ?? undefined, policyError: status.error ?? undefined, rollouts };
-  } catch (error) {
-    // During an upgrade, a node of an older release has neither route.
-    if (isNotFound(error)) return undefined;
-    throw error;
-  }
+async function load(key: ConfigKey, signal: AbortSignal): Promise<ChangeControl> {
+  const [status, open] = await Promise.all([
+    getPolicy(key, signal),
+    listAllRollouts({ ...keyParams(key), state: "open" }, signal),
+  ]);
+  const rollouts = open.toSorted((a, b) => Number(a.state === "pending") - Number(b.state === "pending"));
+  return { policy: status.key ?? undefined, policyError: status.error ?? undefined, rollouts };
 }
 
-export function useChangeControl(key: ConfigKey): Query<ChangeControl | undefined> {
+export function useChangeControl(key: ConfigKey): Query<ChangeControl> {
   const query = useQuery((signal) => load(key, signal), []);
   useConfigEvents(key, query.refetch);
   useConfigEvents(policyKey(key.namespace), query.refetch);

@@ -119,11 +119,9 @@ export function ConfigPage({ configKey }: { configKey: ConfigKey }): JSX.Element
   useDraftPrompts(configKey);
   const name = configDraftKey(configKey);
   const hasDraft = name in drafts.value;
-  // Earlier releases had two tabs for the clients.
-  const requestedTab = ["listeners", "readers"].includes(queryParam("tab")) ? "clients" : queryParam("tab");
   const may = useCan(configKey);
   const tabs = TABS.filter((it) => it !== "clients" || may("r"));
-  const tab = tabs.find((it) => it === requestedTab) ?? "content";
+  const tab = tabs.find((it) => it === queryParam("tab")) ?? "content";
   const control = useChangeControl(configKey).data;
   const { live, masked, masking, isHidden = false } = query.data ?? {};
   const current = live ?? masked;

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import { errorMessage, isOlderNode, isUnreachable } from "../../api/client.ts";
+import { errorMessage, isUnreachable } from "../../api/client.ts";
 import type { ConfigWrite } from "../../api/configs.ts";
 import { translateWarning } from "../../api/diagnostics.ts";
 import { dryRunPolicyChange, isPolicyKey } from "../../api/policy.ts";
@@ -11,7 +11,6 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 
 export function dryRunFailure(error: unknown): string {
-  if (isOlderNode(error)) return t("errorOlderNode");
   // The usual message for a POST says that a write may have been applied. A `DOMException` is a timeout.
   return isUnreachable(error) || error instanceof DOMException ? t("noResponse") : errorMessage(error);
 }

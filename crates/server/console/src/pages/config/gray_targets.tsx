@@ -63,7 +63,7 @@ interface GrayTargetsProps {
 }
 
 function Addresses({ input, error, listeners, onChange }: GrayTargetsProps): JSX.Element {
-  const connected = new Map(listeners.map((it) => [canonicalAddress(it.address), it.application ?? it.app]));
+  const connected = new Map(listeners.map((it) => [canonicalAddress(it.address), it.application]));
   const { addresses, invalid } = parseAddressList(input.addresses, [...connected.keys()]);
   const toggle = (address: string) => {
     const next = addresses.includes(address) ? addresses.filter((it) => it !== address) : [...addresses, address];

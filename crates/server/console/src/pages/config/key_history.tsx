@@ -16,7 +16,6 @@ const COLUMNS = ["changeRevision", "changeTime", "changeAuthor", "keyHistoryValu
 
 function Values({ change: entry, name }: { change: Change; name: string }): JSX.Element {
   const { touched } = entry;
-  // An older node ignores the key, and lists every change.
   if (touched?.unknown !== null) return <span class="muted">{describeUnknownKeys(entry)}</span>;
   const omitted = touched.total - touched.keys.length;
   return (

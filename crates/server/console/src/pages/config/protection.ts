@@ -1,6 +1,5 @@
 // Determines what stands between the user and a direct write of some configs.
 
-import { isNotFound } from "../../api/client.ts";
 import type { ConfigKey } from "../../api/configs.ts";
 import { type Freeze, getPolicy } from "../../api/policy.ts";
 import { listAllRollouts, type Rollout, type Strategy } from "../../api/rollouts.ts";
@@ -13,7 +12,7 @@ export interface Protection {
   freeze: Freeze | undefined;
   /** Whether the user may publish all of the configs in an emergency. */
   canBypass: boolean;
-  /** The strategies to choose from. Empty if the node does not support rollouts. */
+  /** The strategies to choose from. Empty while the policy is unknown. */
   strategies: Record<string, Strategy>;
   /** A running or paused rollout, which blocks every other write of its configs. */
   lockedBy: Rollout | undefined;
@@ -34,7 +33,7 @@ export const isProtected = ({ approvals, strategy, freeze }: Protection): boolea
 export const includesConfig = (rollout: Rollout, { namespace, group, id }: ConfigKey): boolean =>
   rollout.namespace === namespace && rollout.changes.some((it) => it.group === group && it.dataId === id);
 
-async function load(keys: readonly ConfigKey[], signal: AbortSignal | undefined): Promise<Protection> {
+export async function loadProtection(keys: readonly ConfigKey[], signal?: AbortSignal): Promise<Protection> {
   const namespaces = [...new Set(keys.map((it) => it.namespace))];
   const [policies, running] = await Promise.all([
     mapLimited(namespaces, (it) => getPolicy(it, signal)),
@@ -51,14 +50,4 @@ async function load(keys: readonly ConfigKey[], signal: AbortSignal | undefined)
     strategies: policies[0]?.strategies ?? {},
     lockedBy: running.find((rollout) => keys.some((key) => includesConfig(rollout, key))),
   };
-}
-
-export async function loadProtection(keys: readonly ConfigKey[], signal?: AbortSignal): Promise<Protection> {
-  try {
-    return await load(keys, signal);
-  } catch (error) {
-    // During an upgrade, a node of an older release has no policies.
-    if (isNotFound(error)) return UNPROTECTED;
-    throw error;
-  }
 }

@@ -82,8 +82,8 @@ function NoteList({ title, linkTarget, ...props }: NoteListProps): JSX.Element |
 }
 
 function describeFailure(error: unknown): string {
-  // The node is older, or the user may see no clients.
-  if (error instanceof ApiError && [403, 404].includes(error.status)) return "";
+  // The user may see no clients.
+  if (error instanceof ApiError && error.status === 403) return "";
   // The usual message for a POST says that a write may have been applied.
   return isUnreachable(error) ? describeGaps(["noResponse"]) : errorMessage(error);
 }

@@ -3,14 +3,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import {
-  type ApiError,
-  errorMessage,
-  hasErrorCode,
-  isConflict,
-  isOlderNode,
-  isPolicyRejection,
-} from "../../api/client.ts";
+import { type ApiError, errorMessage, hasErrorCode, isConflict, isPolicyRejection } from "../../api/client.ts";
 import { getConfig } from "../../api/configs.ts";
 import { type Change, getHistoryRecord, listRevision, type Operation, OPERATIONS } from "../../api/history.ts";
 import { getMaskedVersion } from "../../api/masking.ts";
@@ -100,7 +93,6 @@ const effectOf = (change: Change): JSX.Element => (
 );
 
 function describeFailure(error: unknown, target: RollbackTarget, name: string): string | undefined {
-  if (isOlderNode(error)) return t("errorOlderNode");
   // The usual messages of these codes refer to the configuration's page.
   if (hasErrorCode(error, "approval_required", "rollout_required")) return t("methodNeedsRollout");
   if (!hasErrorCode(error, "conflict")) return undefined;
@@ -163,9 +155,8 @@ function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JS
   const [note, setNote] = useState("");
   const [wantsBypass, setWantsBypass] = useState(false);
   const [reason, setReason] = useState("");
-  const [rejection, setRejection] = useState<ApiError | undefined>(undefined);
   const subject = JSON.stringify(target);
-  const query = useQuery((signal) => planRollback({ target, keys: undone, rejection }, signal), [subject, rejection]);
+  const query = useQuery((signal) => planRollback(target, undone, signal), [subject]);
   const { usual, blockedBy, bypass, revertible } = query.data ?? {};
   const isEmergency = wantsBypass && bypass !== undefined;
   const isRequest = blockedBy !== undefined && !isEmergency;
@@ -185,7 +176,8 @@ function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JS
     const emergency = isEmergency ? reason.trim() : undefined;
     const options = { note: note || undefined, emergency, requestApproval: isRequest || undefined };
     const done = await rollBack(target, options).catch((cause: unknown) => {
-      if (isPolicyRejection(cause)) setRejection(cause);
+      // The policy has changed since the dry run.
+      if (isPolicyRejection(cause)) query.refetch();
       if (isConflict(cause)) props.onConflict?.();
       throw new Error(describeFailure(cause, target, names.name) ?? errorMessage(cause), { cause });
     });

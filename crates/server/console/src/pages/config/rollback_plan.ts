@@ -1,12 +1,12 @@
 // Asks the server's dry runs how a rollback can proceed.
 
-import { ApiError, isOlderNode, isPolicyRejection } from "../../api/client.ts";
+import { ApiError, isPolicyRejection } from "../../api/client.ts";
 import { type ConfigKey, DRY_RUN_REASON } from "../../api/configs.ts";
 import { dryRunRollback, type RollbackOptions, type RollbackResult, type RollbackTarget } from "../../api/rollback.ts";
 import { getRollout, type Rollout } from "../../api/rollouts.ts";
 import { loadProtection } from "./protection.ts";
 
-/** The response to a dry run. It is empty if the node is too old to make one. */
+/** The response to a dry run. Exactly one field is set. */
 interface Verdict {
   result?: RollbackResult;
   error?: ApiError;
@@ -23,26 +23,22 @@ interface RollbackPlan {
   revertible?: Rollout | undefined;
 }
 
-interface PlanRequest {
-  target: RollbackTarget;
-  keys: readonly ConfigKey[];
-  /** The policy's rejection of a real attempt. It replaces the dry run that an older node cannot make. */
-  rejection: ApiError | undefined;
-}
-
-export async function planRollback(request: PlanRequest, signal: AbortSignal): Promise<RollbackPlan> {
-  const { target, keys, rejection } = request;
+export async function planRollback(
+  target: RollbackTarget,
+  keys: readonly ConfigKey[],
+  signal: AbortSignal,
+): Promise<RollbackPlan> {
   const dryRun = async (options: RollbackOptions): Promise<Verdict> => {
     try {
       return { result: await dryRunRollback(target, options, signal) };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      return isOlderNode(error) ? {} : { error };
+      return { error };
     }
   };
   const plain = await dryRun({});
-  const blockedBy = plain.error ?? rejection;
-  if (plain.result !== undefined || !isPolicyRejection(blockedBy)) return { usual: plain };
+  const blockedBy = plain.error;
+  if (!isPolicyRejection(blockedBy)) return { usual: plain };
   const dryRunBypass = async () => {
     // Check first, because a denied dry run would be recorded as a denial.
     const { canBypass } = await loadProtection(keys, signal);

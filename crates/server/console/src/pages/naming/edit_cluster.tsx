@@ -71,7 +71,7 @@ export function EditClusterDialog({
   // The server requires the administer permission to store an HTTP check or a MySQL login, even an unchanged one.
   const needsAdmin = isHttp || (type === "MYSQL" && Boolean(original.user));
   const isValid = isPortValid && isStatusValid && isTimeoutValid && areHeadersValid;
-  const isDenied = needsAdmin && me.value?.permissions?.[serviceKey.namespace]?.isAdministered === false;
+  const isDenied = needsAdmin && me.value?.permissions[serviceKey.namespace]?.isAdministered === false;
   const save = async () => {
     await updateCluster(serviceKey, name, {
       healthChecker: {

@@ -25,7 +25,7 @@ const COLUMNS = ["address", "state", "weight", "instanceCluster", "metadata"] as
 export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query: Query<InstanceList> }): JSX.Element {
   const [selectedIds, setSelectedIds] = useState<ReadonlySet<string>>(new Set());
   const { setOnline, edit, deregister, markHealthy, dialogs } = useInstanceActions(serviceKey, query);
-  const mayWrite = query.data?.service?.mayWrite !== false;
+  const mayWrite = query.data?.service.mayWrite !== false;
   // Bulk actions never apply to instances that the filter hides.
   const selected = query.data?.items.filter((it) => selectedIds.has(instanceId(it))) ?? [];
   const toggle = (id: string) => {
@@ -81,7 +81,7 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
   const renderTable = ({ total, items, service }: InstanceList) => {
     if (items.length === 0) {
       const clear =
-        service?.instances !== 0 ? () => updateQuery({ address: "", searched: "", metadata: "" }) : undefined;
+        service.instances !== 0 ? () => updateQuery({ address: "", searched: "", metadata: "" }) : undefined;
       return <NoRows icon="service" title={t("noInstances")} text={t("noInstancesHint")} onClear={clear} />;
     }
     const hasAll = selected.length === items.length;

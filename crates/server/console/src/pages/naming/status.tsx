@@ -2,13 +2,7 @@
 
 import type { JSX } from "preact";
 
-import {
-  type Instance,
-  type InstanceList,
-  SERVICE_STATUSES,
-  type ServiceRow,
-  type UnhealthyCause,
-} from "../../api/services.ts";
+import type { Instance, InstanceList, ServiceRow, UnhealthyCause } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge, Status, type Tone } from "../../components/badge.tsx";
 import { formatDateTime, t, translateCode } from "../../i18n.ts";
@@ -17,8 +11,6 @@ import { causeText } from "../../instance_causes.ts";
 export const STATUS_TONES = { ok: "good", degraded: "warn", down: "bad", empty: "neutral" } as const;
 
 export function serviceStatus({ status, instances, unchecked }: ServiceRow): { tone: Tone; children: string } {
-  // During an upgrade, an older node can respond without a status.
-  if (!SERVICE_STATUSES.includes(status)) return { tone: "neutral", children: t("serviceStatusUnknown") };
   if (status === "ok" && unchecked === instances) return { tone: "neutral", children: t("instanceNotChecked") };
   return { tone: STATUS_TONES[status], children: t(`serviceStatus_${status}`) };
 }
@@ -42,7 +34,7 @@ export function describeProblems({ instances, healthy, disabled, isProtected, st
 
 /** Warns while the protection threshold sends traffic to unhealthy instances of the service or of one cluster. */
 export function ProtectionAlert({ list: { service, items } }: { list: InstanceList }): JSX.Element | null {
-  const isServiceWide = service !== undefined && service.isProtected && service.healthy < service.instances;
+  const isServiceWide = service.isProtected && service.healthy < service.instances;
   if (!isServiceWide && !items.some((it) => it.isProtected)) return null;
   return (
     <Alert tone="warn">
@@ -67,7 +59,7 @@ export function InstanceStatus({ instance }: { instance: Instance }): JSX.Elemen
   return (
     <>
       <span class="inline">
-        {isHealthy && isChecked === false ? (
+        {isHealthy && !isChecked ? (
           <Status>{t("instanceNotChecked")}</Status>
         ) : (
           <Status tone={isHealthy ? healthyTone : "bad"}>{t(isHealthy ? "healthy" : "unhealthy")}</Status>

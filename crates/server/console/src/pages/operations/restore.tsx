@@ -141,7 +141,7 @@ function UnknownConfigs({ unknown }: Pick<RestorePlan, "unknown">): JSX.Element 
 }
 
 function Preview({ preview, target }: { preview: RestorePlan; target: Target }): JSX.Element {
-  const { changes, unknown, createdLater, unchanged, revision, isComplete, omitsUnreadable, omissions = [] } = preview;
+  const { changes, unknown, createdLater, unchanged, revision, isComplete, omitsUnreadable, omissions } = preview;
   return (
     <>
       {!isComplete && <Alert tone="warn">{t("restoreIncomplete")}</Alert>}

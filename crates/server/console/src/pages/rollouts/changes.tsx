@@ -27,14 +27,14 @@ const MAX_EXPANDED = 5;
 /** Returns the console's name of a metadata field, or `undefined` if the console does not edit it. */
 const editableField = (field: string) => METADATA_FIELDS.find((it) => it === (field === "app" ? "application" : field));
 
-const metadataRows = ({ metadata = [] }: RolloutChange) =>
+const metadataRows = ({ metadata }: RolloutChange) =>
   metadata.map(({ field, before, after }) => {
     const known = editableField(field);
     return { label: known === undefined ? field : fieldLabel(known), from: before, to: after };
   });
 
 /** Opens the version that was rolled back as a draft. Versions published since then are merged at its review. */
-async function editAsDraft(key: ConfigKey, { diff, metadata = [] }: RolloutChange): Promise<void> {
+async function editAsDraft(key: ConfigKey, { diff, metadata }: RolloutChange): Promise<void> {
   const live = await getConfig(key);
   if (live?.encryptedDataKey === "" && typeof diff?.before === "string" && diff.after !== null) {
     const [origin, edited] = [
@@ -66,7 +66,7 @@ function Change({
   const isEditable =
     rollout.state === "rolled_back" &&
     diff?.isMasked === false &&
-    !change.metadata?.some((it) => it.field === "encryptedDataKey") &&
+    !change.metadata.some((it) => it.field === "encryptedDataKey") &&
     !(configDraftKey(key) in drafts.value) &&
     can("w", { namespace: key.namespace, kind: "configs" });
   return (
@@ -84,7 +84,7 @@ function Change({
           ) : (
             <TextDiffView
               id={id}
-              type={type ?? "text"}
+              type={type}
               names={[t(rollout.state === "pending" ? "currentVersion" : "previousVersion"), t("newVersion")]}
               diff={diff}
             />

@@ -61,7 +61,7 @@ function withResults({ strategy, gates, cause }: Rollout): { spec: GateSpec; res
   return specs.map((spec) => {
     const alike = specs.filter(isOf(spec));
     // After the end, only the gate that caused it is known. Gates with the same endpoint are indistinguishable.
-    const results = gates?.length ? gates : cause?.gate && alike.length === 1 ? [cause.gate] : [];
+    const results = gates.length > 0 ? gates : cause?.gate && alike.length === 1 ? [cause.gate] : [];
     return { spec, result: results.filter(isOf(spec))[alike.indexOf(spec)] };
   });
 }

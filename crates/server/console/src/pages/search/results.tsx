@@ -132,7 +132,6 @@ function SkippedNotes({ pages, request, onToggleReveal }: RevealProps & { pages:
           {t(mayRead && !reveal ? "searchRevealHint" : "searchNeedsRead")}
         </Alert>
       )}
-      {pages.some((it) => it.isOlderNode) && <Alert tone="warn">{t("searchOlderNode")}</Alert>}
       {count("unparsed") > 0 && <p class="muted">{t("searchUnparsed", { n: count("unparsed") })}</p>}
       {pages.some((it) => it.isPartial) && <p class="muted">{t("searchPartial")}</p>}
     </>

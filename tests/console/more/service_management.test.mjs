@@ -381,3 +381,20 @@ test("missing service permissions are reported, and write actions are hidden", a
   await page.getByRole("heading", { name: "Permission denied" }).waitFor();
   await close();
 });
+
+test("only the node's 404 for the service means that it has no settings", async () => {
+  await register("unrouted");
+  const respondAs = (path) => async (route) =>
+    route.fulfill({ response: await route.fetch({ url: `${server.address}/quorate/v1/services/${path}` }) });
+  for (const [respond, message] of [
+    [respondAs("settings?group=DEFAULT_GROUP&service=absent"), "This service has no stored settings"],
+    [respondAs("unknown"), "The node has no route /quorate/v1/services/settings."],
+    [(route) => route.fulfill({ status: 404 }), "HTTP 404"],
+  ]) {
+    const { page, close } = await world.enter("/console/help");
+    await page.route("**/quorate/v1/services/settings?*", respond);
+    await page.goto(servicePath("unrouted", "settings"));
+    await page.getByText(message).waitFor();
+    await close();
+  }
+});

@@ -31,7 +31,9 @@ const CONFLICT = 20005;
 /** Returns whether a precondition failed. */
 export const isConflict = (error: unknown): boolean =>
   error instanceof ApiError && (error.code === CONFLICT || error.status === 409) && !isBlockedWrite(error);
-export const isNotFound = (error: unknown): boolean => error instanceof ApiError && error.status === 404;
+/** Returns whether a resource does not exist. A proxy's 404 and that of an unknown route do not tell. */
+export const isNotFound = (error: unknown): boolean =>
+  error instanceof ApiError && error.status === 404 && error.errorCode !== "";
 
 export const hasErrorCode = (error: unknown, ...codes: ErrorCode[]): error is ApiError =>
   error instanceof ApiError && codes.some((code) => code === error.errorCode);
@@ -167,6 +169,10 @@ async function toApiError(response: Response, method: Method, route: string, opt
   // The node always sends a code, so this response comes from a proxy that cannot reach it.
   if (code === "" && GATEWAY_ERRORS.has(status)) {
     return new ApiError(status, 0, t(method === "GET" ? "noResponse" : "errorNoResponseToWrite"), 0, "unreachable");
+  }
+  // An unknown route has the same code as a missing resource. Only its message, which follows Nacos, differs.
+  if (code === "not_found" && body?.message?.startsWith("No static resource ")) {
+    return new ApiError(status, 0, t("errorUnknownRoute", { route }));
   }
   const details = Object.fromEntries(new URLSearchParams(headers.get("Quorate-Error-Details") ?? ""));
   const message =

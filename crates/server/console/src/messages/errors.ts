@@ -44,6 +44,10 @@ export const ERRORS = {
   ],
   errorOverloaded: ["The server is overloaded. Try again later.", "服务器负载过高，请稍后重试。"],
   errorRateLimited: ["Too many requests. Try again in a moment.", "请求过于频繁，请稍后重试。"],
+  errorUnknownRoute: [
+    "The node has no route {route}. If an upgrade is in progress, try again after it has finished.",
+    "节点没有接口 {route}。如果正在升级，请在升级完成后重试。",
+  ],
   errorFeatureLevel: [
     "This operation requires feature level {required}, but the cluster is at level {current}. Upgrade all nodes first.",
     "此操作需要功能级别 {required}，而集群当前为 {current}。请先升级所有节点。",

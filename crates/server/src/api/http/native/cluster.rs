@@ -316,6 +316,5 @@ pub(crate) mod docs {
             "Compare the state hashes of all members at one revision",
         )
         .response(200, "The result, also if the states differ")
-        .response(409, "The cluster is at feature level 1")
     }
 }

@@ -22,11 +22,23 @@ use crate::harness::{
 /// The node that CLI commands contact by default.
 const SERVER: &str = "server";
 
+/// The commands of this CLI that need a route that the last release lacks.
+const NEEDS_NEW_ROUTE: [&str; 1] = ["service update"];
+
 /// The paths of the programs that run the steps.
 #[derive(Clone)]
 pub(super) struct Binaries {
     pub(super) cli: String,
     pub(super) server: String,
+}
+
+impl Binaries {
+    /// Returns the CLI for a step. A command that needs a new route runs with the server's own CLI.
+    fn cli_for(&self, words: &[&str]) -> &str {
+        let step = words.join(" ");
+        let needs_new_route = NEEDS_NEW_ROUTE.into_iter().any(|command| step.starts_with(command));
+        if self.cli == QUORATE && needs_new_route { &self.server } else { &self.cli }
+    }
 }
 
 /// The nodes, listeners and variables of a replay.
@@ -228,7 +240,7 @@ impl Replay {
     }
 
     fn command(&self, mut words: &[&str]) -> Command {
-        let mut command = Command::new(&self.binaries.cli);
+        let mut command = Command::new(self.binaries.cli_for(words));
         clear_quorate_env(command.as_std_mut());
         command.env("XDG_CONFIG_HOME", self.output.path()).stdin(Stdio::null()).kill_on_drop(true);
         while let Some((name, value)) = words[0].split_once('=') {

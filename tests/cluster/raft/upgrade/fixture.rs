@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_raft::membership::FLOOR_LEVEL;
 use tempfile::TempDir;
 
 use super::{data, feature_level, unpack};
@@ -12,8 +13,6 @@ use crate::raft::node_identity::members;
 
 /// The feature levels that have fixtures.
 const LEVELS: [u32; 10] = [1, 2, 3, 4, 5, 6, 7, 9, 10, 11];
-/// The level that a cluster reaches even if it holds its level.
-const FLOOR: u64 = 11;
 
 /// A data directory or a backup of a single node.
 #[derive(Debug)]
@@ -129,8 +128,8 @@ pub(crate) async fn prepare_stopped_cluster(name: &str, options: &Options) -> Cl
 /// Waits until each of these nodes has reached the lowest feature level that this build supports.
 pub(super) async fn wait_for_floor(cluster: &Cluster, nodes: &[usize]) {
     for &at in nodes {
-        wait_until(&format!("feature level {FLOOR} on node {at}"), READY_TIMEOUT, async || {
-            (feature_level(cluster, at).await >= FLOOR).then_some(())
+        wait_until(&format!("the floor level on node {at}"), READY_TIMEOUT, async || {
+            (feature_level(cluster, at).await >= u64::from(FLOOR_LEVEL)).then_some(())
         })
         .await;
     }

@@ -416,7 +416,7 @@ fn errors_of_all_sources_are_reported_together() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("q.toml");
     let shown = path.display().to_string();
-    let file = "peers = [\"a:7848\", \"b\"]\nprot = 1\nheartbeat = 1.5\nmax_held_polls = -1\n\
+    let file = "peers = [\"a:7848\", \"b\"]\nprot = 1\nraft_heartbeat = 1.5\nmax_held_polls = -1\n\
                 join_only = true\n[limits]\nx = 1\n";
     std::fs::write(&path, file).unwrap();
     let settings =
@@ -426,9 +426,9 @@ fn errors_of_all_sources_are_reported_together() {
     assert_eq!(
         lines,
         [
-            "heartbeat in q.toml: expected a string, an integer, a boolean or a list of strings",
             "limits in q.toml: sections are not supported; remove the line [limits]",
             "prot in q.toml: unknown setting",
+            "raft_heartbeat in q.toml: expected a string, an integer, a boolean or a list of strings",
             "--http-listen: \"8848\" has no host; expected HOST:PORT, such as 127.0.0.1:8848",
             "peers in q.toml: \"b\" has no port; expected HOST:PORT, such as 127.0.0.1:8848, \
              [::1]:8848 or node-1:8848",

@@ -36,7 +36,7 @@ fn serve(words: &[&str], environment: &[(&str, &str)]) -> Settings {
 fn flag_wins_over_environment_over_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("quorate.toml");
-    std::fs::write(&file, "data_dir = \"f\"\nheartbeat = \"31ms\"\nlog = \"warn\"\n").unwrap();
+    std::fs::write(&file, "data_dir = \"f\"\nraft_heartbeat = \"31ms\"\nlog = \"warn\"\n").unwrap();
     let file = file.to_str().unwrap();
     let environment =
         [("QUORATE_CONFIG", file), ("QUORATE_DATA_DIR", "e"), ("QUORATE_LOG", "error")];

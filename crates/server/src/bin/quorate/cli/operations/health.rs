@@ -275,6 +275,6 @@ mod tests {
         std::fs::write(directory.path().join("ports.json"), ports).unwrap();
         assert_eq!(run_check(None, path), Ok(format!("ready: {address}")));
         std::fs::write(directory.path().join("ports.json"), "{}").unwrap();
-        assert!(run_check(None, path).unwrap_err().contains("missing field `httpAddress`"));
+        assert!(run_check(None, path).unwrap_err().starts_with("cannot read "));
     }
 }

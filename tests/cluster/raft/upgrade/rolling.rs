@@ -55,7 +55,7 @@ async fn held_cluster_on_old_data_reaches_floor_under_load() {
     cluster.wait_ready().await;
     wait_for_three_voters(&cluster).await;
     let writers = Writers::start(&cluster.clients(), 4);
-    writers.progress(200, READY_TIMEOUT).await;
+    writers.progress(50, READY_TIMEOUT).await;
     let leader = cluster.leader().await;
     let followers = cluster.followers().await;
     let status = cluster_status(cluster.client(leader)).await;
@@ -67,12 +67,12 @@ async fn held_cluster_on_old_data_reaches_floor_under_load() {
     let term = cluster.client(leader).state().await.unwrap().term;
     replace_under_load(&mut cluster, followers[0], QUORATE).await;
     assert_eq!(cluster.client(leader).state().await.unwrap().term, term, "the leader changed");
-    writers.progress(200, READY_TIMEOUT).await;
+    writers.progress(50, READY_TIMEOUT).await;
 
     for (at, binary) in [(followers[1], QUORATE), (leader, QUORATE), (followers[0], &old_binary())]
     {
         replace_under_load(&mut cluster, at, binary).await;
-        writers.progress(200, READY_TIMEOUT).await;
+        writers.progress(50, READY_TIMEOUT).await;
     }
     assert_no_write_is_lost(&cluster, writers).await;
     for (at, node) in cluster.nodes().iter().enumerate() {

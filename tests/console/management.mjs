@@ -51,10 +51,8 @@ export async function postAs(server, username, path, json) {
   return sendJson(server, "POST", path, json, JSON.parse(login).accessToken);
 }
 
-/** Waits until all nodes are voters and the cluster accepts the commands of this release. */
-export async function waitForRollouts(server) {
-  const changes = [{ publish: { group: "DEFAULT_GROUP", dataId: "probe", content: "x" } }];
-  await until("the feature level", () => postJson(server, "/quorate/v1/rollouts", { changes, dryRun: true }));
+/** Waits until all nodes are voters. */
+export async function waitForVoters(server) {
   const status = async () => JSON.parse(await server.request("GET", "/quorate/v1/status"));
   await until("all voters", async () => (await status()).reachableVoters === server.addresses.length);
 }

@@ -11,7 +11,7 @@ import { seedAiRegistry } from "./ai_registry.mjs";
 import { launch, open } from "./browser.mjs";
 import { seed, yaml } from "./seed.mjs";
 import { seedFleet } from "./seed_fleet.mjs";
-import { waitForRollouts } from "./management.mjs";
+import { waitForVoters } from "./management.mjs";
 import { ROLLOUT_FLAGS, seedRollouts } from "./seed_rollouts.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 import { searchBox } from "./user_actions.mjs";
@@ -163,7 +163,7 @@ let stopClients;
 let stopFleet;
 let stopRollouts;
 try {
-  await waitForRollouts(server);
+  await waitForVoters(server);
   stopClients = await seed(server);
   // The registry's documents would crowd the configuration list and the recent changes.
   if (SHOTS.some(([name]) => isWanted(name) && /^(mcp|agent)/.test(name))) await seedAiRegistry(server);

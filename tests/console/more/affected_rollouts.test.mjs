@@ -14,7 +14,6 @@ import {
   postJson,
   selectAction,
   submit,
-  waitForRollouts,
 } from "../management.mjs";
 import { editor, startFixture, write } from "../user_actions.mjs";
 
@@ -27,7 +26,6 @@ let server;
 before(async () => {
   world = await startFixture(1, ["--rollout-check-interval", "250ms"]);
   server = world.server;
-  await waitForRollouts(server);
 });
 after(() => world?.end());
 

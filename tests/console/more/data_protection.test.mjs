@@ -19,7 +19,7 @@ import {
   field,
   postJson,
   submit,
-  waitForRollouts,
+  waitForVoters,
 } from "../management.mjs";
 import { until } from "../server.mjs";
 import { editor, review, searchBox, startFixture } from "../user_actions.mjs";
@@ -44,7 +44,7 @@ before(async () => {
     `file://${join(home, "backups")}`,
   ]);
   server = world.server;
-  await waitForRollouts(server);
+  await waitForVoters(server);
   await createNamespace(server, "masked");
   const where = { namespaceId: "masked", type: "yaml" };
   await server.publish("db.yaml", database(1, "a"), where);

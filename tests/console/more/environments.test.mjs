@@ -13,7 +13,6 @@ import {
   field,
   selectAction,
   submit,
-  waitForRollouts,
 } from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
@@ -22,7 +21,6 @@ const COMPARE = "/console/compare?ns=staging&with=prod";
 let world;
 before(async () => {
   world = await startFixture();
-  await waitForRollouts(world.server);
   for (const namespaceId of ["staging", "prod"]) {
     await createNamespace(world.server, namespaceId);
     for (const stem of ["orders", "users", "jobs", "mail"])

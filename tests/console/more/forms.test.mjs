@@ -13,7 +13,6 @@ import {
   selectAction,
   sendJson,
   submit,
-  waitForRollouts,
 } from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
@@ -22,7 +21,6 @@ let server;
 before(async () => {
   world = await startFixture();
   server = world.server;
-  await waitForRollouts(server);
 });
 after(() => world?.end());
 

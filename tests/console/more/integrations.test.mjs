@@ -16,7 +16,7 @@ import {
   field,
   selectAction,
   submit,
-  waitForRollouts,
+  waitForVoters,
 } from "../management.mjs";
 import { until } from "../server.mjs";
 import { startFixture } from "../user_actions.mjs";
@@ -32,7 +32,7 @@ let world;
 before(async () => {
   await once(receiver.listen(0, "127.0.0.1"), "listening");
   world = await startFixture(3);
-  await waitForRollouts(world.server);
+  await waitForVoters(world.server);
 });
 after(async () => {
   await world?.end();

@@ -4,13 +4,12 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { configUrl } from "../config_pages.mjs";
-import { assertAccessible, button, createUser, dialog, enterAs, waitForRollouts } from "../management.mjs";
+import { assertAccessible, button, createUser, dialog, enterAs } from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
 let world;
 before(async () => {
   world = await startFixture();
-  await waitForRollouts(world.server);
 });
 after(() => world?.end());
 

@@ -6,7 +6,7 @@ import { after, before, test } from "node:test";
 import { NARROW } from "../browser.mjs";
 import { configUrl, reviewEdit, tab } from "../config_pages.mjs";
 import { startProcess } from "../grpc_client.mjs";
-import { assertAccessible, button, createUser, enterAs, sendJson, waitForRollouts } from "../management.mjs";
+import { assertAccessible, button, createUser, enterAs, sendJson } from "../management.mjs";
 import { searchBox, startFixture } from "../user_actions.mjs";
 
 const POLLED = { timeout: 45_000 };
@@ -78,7 +78,6 @@ test("the Clients tab lists every running client, outdated ones first, and keeps
 });
 
 test("the review asks only for the listeners, and leaves out those of a gray release by labels", async () => {
-  await waitForRollouts(world.server);
   const release = "/quorate/v1/gray/release?group=DEFAULT_GROUP&dataId=own.yaml";
   await sendJson(world.server, "PUT", release, { labels: "zone=a", content: "a: 3" });
   await run("zoned", "10.5.0.7", { listens: ["own.yaml"], labels: { app_zone: "a" } });

@@ -17,7 +17,7 @@ import {
   postJson,
   selectAction,
   submit,
-  waitForRollouts,
+  waitForVoters,
 } from "../management.mjs";
 import { until } from "../server.mjs";
 import { editor, startFixture, write } from "../user_actions.mjs";
@@ -27,7 +27,7 @@ let server;
 before(async () => {
   world = await startFixture(3, ["--rollout-check-interval", "250ms"]);
   server = world.server;
-  await waitForRollouts(server);
+  await waitForVoters(server);
   await createUser(server, "author", { "*:*:config/*": "rw" });
   await createUser(server, "reviewer", { "*:*:config/*": "vm" });
 });

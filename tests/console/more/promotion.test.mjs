@@ -14,7 +14,6 @@ import {
   dialog,
   enterAs,
   submit,
-  waitForRollouts,
 } from "../management.mjs";
 import { until } from "../server.mjs";
 import { startFixture } from "../user_actions.mjs";
@@ -25,7 +24,6 @@ const PROD = "# Production\ndb:\n  url: prod\n  password: Prod9pass\n  timeout: 
 let world;
 before(async () => {
   world = await startFixture();
-  await waitForRollouts(world.server);
 });
 after(() => world?.end());
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { button, configUrl, confirm, navigateTo, reviewEdit } from "../config_pages.mjs";
-import { field, waitForRollouts } from "../management.mjs";
+import { field } from "../management.mjs";
 import { until } from "../server.mjs";
 import { editor, review, startFixture, write } from "../user_actions.mjs";
 
@@ -13,7 +13,6 @@ let server;
 before(async () => {
   world = await startFixture();
   server = world.server;
-  await waitForRollouts(server);
 });
 after(() => world?.end());
 

@@ -15,7 +15,6 @@ import {
   enterAs,
   postJson,
   submit,
-  waitForRollouts,
 } from "../management.mjs";
 import { PASSWORD, until } from "../server.mjs";
 import { editor, startFixture, write } from "../user_actions.mjs";
@@ -52,7 +51,6 @@ const publish = (id, content, more) => world.server.publish(id, content, { type:
 before(async () => {
   world = await startFixture();
   const { server } = world;
-  await waitForRollouts(server);
   await createNamespace(server, "bank");
   await createUser(server, "orders", { "public:*:*": "rw" });
   await createUser(server, "banker", { "bank:*:*": "rw" });

@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 
 import { listen } from "../client.mjs";
 import { configUrl, reviewEdit } from "../config_pages.mjs";
-import { assertAccessible, button, dialog, field, postJson, submit, waitForRollouts } from "../management.mjs";
+import { assertAccessible, button, dialog, field, postJson, submit } from "../management.mjs";
 import { review, startFixture } from "../user_actions.mjs";
 
 const [GOOD, BAD] = ["max: 10\n", "max: ten\n"];
@@ -18,7 +18,6 @@ const change = (dataId, content, type) => [{ publish: { group: "DEFAULT_GROUP", 
 let world;
 before(async () => {
   world = await startFixture(1, ["--rollout-check-interval", "250ms"]);
-  await waitForRollouts(world.server);
 });
 after(() => world?.end());
 

@@ -14,7 +14,7 @@ import {
   field,
   postJson,
   submit,
-  waitForRollouts,
+  waitForVoters,
 } from "../management.mjs";
 import { until } from "../server.mjs";
 import { countClicks, editor, review, startFixture, write } from "../user_actions.mjs";
@@ -24,7 +24,7 @@ let server;
 before(async () => {
   world = await startFixture(3, ["--rollout-check-interval", "250ms"]);
   server = world.server;
-  await waitForRollouts(server);
+  await waitForVoters(server);
 });
 after(() => world?.end());
 

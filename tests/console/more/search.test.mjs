@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { logIn, logOut } from "../browser.mjs";
-import { assertAccessible, auditRecords, button, createUser, enterAs, waitForRollouts } from "../management.mjs";
+import { assertAccessible, auditRecords, button, createUser, enterAs } from "../management.mjs";
 import { NAME, PASSWORD, until } from "../server.mjs";
 import { editor, searchBox, startFixture } from "../user_actions.mjs";
 
@@ -14,7 +14,6 @@ let world;
 before(async () => {
   world = await startFixture();
   const { server } = world;
-  await waitForRollouts(server);
   await server.publish("secrets.json", "{}", { groupName: "QUORATE", type: "json" });
   await server.publish("db.yaml", `db:\n  password: ${SECRET}\n`, { type: "yaml" });
   await server.publish("pool.yaml", "db:\n  pool:\n    maxSize: 5\n", { type: "yaml", namespaceId: "dev" });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { assertAccessible, button, field, sendJson, waitForRollouts } from "../management.mjs";
+import { assertAccessible, button, field, sendJson } from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
 let world;
@@ -11,7 +11,6 @@ let server;
 before(async () => {
   world = await startFixture();
   server = world.server;
-  await waitForRollouts(server);
 });
 after(() => world?.end());
 

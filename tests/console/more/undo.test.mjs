@@ -17,7 +17,6 @@ import {
   postAs,
   postJson,
   submit,
-  waitForRollouts,
 } from "../management.mjs";
 import { until } from "../server.mjs";
 import { startFixture } from "../user_actions.mjs";
@@ -30,7 +29,6 @@ let server;
 before(async () => {
   world = await startFixture(1, ["--rollout-check-interval", "250ms"]);
   server = world.server;
-  await waitForRollouts(server);
   await createUser(server, "developer", { "*:DEFAULT_GROUP:config/*": "rw" });
   await createUser(server, "reviewer", { "*:*:config/*": "vm" });
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { navigateTo } from "../config_pages.mjs";
-import { button, createNamespace, dialog, field, submit, waitForRollouts } from "../management.mjs";
+import { button, createNamespace, dialog, field, submit } from "../management.mjs";
 import { startFixture } from "../user_actions.mjs";
 
 let world;
@@ -12,7 +12,6 @@ let server;
 before(async () => {
   world = await startFixture();
   server = world.server;
-  await waitForRollouts(server);
 });
 after(() => world?.end());
 

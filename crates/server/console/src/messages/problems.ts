@@ -101,7 +101,7 @@ export const PROBLEMS = {
   remedy_bootstrap_blocked: ["Start every node in peers, with the same list.", "使用相同的 peers 列表启动所有节点。"],
   remedy_cluster_conflict: ["Correct peers, or merge the clusters.", "更正 peers，或合并集群。"],
   remedy_secret_mismatch: ["Install the same cluster secret on all nodes.", "为所有节点配置相同的集群密钥。"],
-  remedy_member_rejected: ["Check whether the node's data directory is a copy.", "检查该节点的数据目录是否为副本。"],
+  remedy_member_rejected: ["Check the node's release, and whether its data directory is a copy.", "检查该节点的版本，以及其数据目录是否为副本。"],
   remedy_learner_waiting: [
     "Replace the lost voter with quorate cluster replace.",
     "使用 quorate cluster replace 替换丢失的投票节点。",

@@ -44,6 +44,13 @@ impl Proxy {
                 while !request.ends_with("\r\n\r\n") {
                     request.push(client.read_u8().await.unwrap().into());
                 }
+                // Pass the CLI's check of the release, so that it sends the request of its command.
+                if request.starts_with("OPTIONS ") {
+                    let allow =
+                        "HTTP/1.1 200 OK\r\nallow: POST, OPTIONS\r\nconnection: close\r\n\r\n";
+                    client.write_all(allow.as_bytes()).await.unwrap();
+                    continue;
+                }
                 let target = target.filter(|_| request.starts_with("CONNECT "));
                 received.lock().push(request);
                 if let Some(target) = target {

@@ -56,7 +56,7 @@ pub(super) async fn write_all_kinds(cluster: &Cluster) {
         let created = client.post_json("/quorate/v1/changes", &both).await.unwrap();
         assert_eq!(created.status, 200, "{created:?}");
         let service =
-            format!("/nacos/v1/ns/operator/switches?entry=pushCacheMillis&value=2{at}000");
+            format!("/nacos/v1/ns/operator/switches?entry=defaultCacheMillis&value=2{at}000");
         assert_eq!(client.call("PUT", &service).await.unwrap().status, 200);
     }
 }

@@ -227,9 +227,10 @@ pub(super) async fn publish(
         // The request buffer is freed in this closure, since the content has been copied out.
         read_publish(&connection, &author, &sent_key, content, cas, addition)
     });
-    let request = match read.await.map_err(|_| JsonError::Malformed)?? {
+    let request = match read.await.map_err(|_| JsonError::Malformed)? {
         Ok(request) => request,
-        Err(rejection) => return Ok(empty_output(Err(rejection))),
+        Err(UnusablePublish::Malformed(error)) => return Err(error),
+        Err(UnusablePublish::Rejected(rejection)) => return Ok(empty_output(Err(rejection))),
     };
     if request.expected.is_some()
         && let Err(denied) = authorize_comparison(&server.app.node, caller, &request.key)
@@ -242,6 +243,18 @@ pub(super) async fn publish(
     Ok(empty_output(outcome.map(drop).map_err(|failure| to_grpc_error(&failure))))
 }
 
+/// The reason why a request is not a valid publish.
+enum UnusablePublish {
+    Malformed(JsonError),
+    Rejected(GrpcError),
+}
+
+impl From<JsonError> for UnusablePublish {
+    fn from(error: JsonError) -> Self {
+        Self::Malformed(error)
+    }
+}
+
 fn read_publish(
     connection: &Connection,
     caller: &Caller,
@@ -249,7 +262,7 @@ fn read_publish(
     content: String,
     cas: Option<String>,
     addition: Option<JsonFields>,
-) -> Result<Result<PublishRequest, GrpcError>, JsonError> {
+) -> Result<PublishRequest, UnusablePublish> {
     // As in Nacos, a request without `additionMap` resets the config's metadata, including its
     // type. See "No additions" in docs/contributing/protocol-quirks.md.
     let can_keep = addition.is_some();
@@ -259,7 +272,7 @@ fn read_publish(
     let tag = filled("tag")?;
     let rule = config::rule(filled("betaIps")?.as_deref(), tag.as_deref());
     if let Err(reason) = params::beta_ips(rule.as_ref()) {
-        return Ok(Err(GrpcError::new(INVALID, reason.to_string())));
+        return Err(UnusablePublish::Rejected(GrpcError::new(INVALID, reason.to_string())));
     }
     let (content_type, metadata) = config::read_metadata("config_tags", text)?;
     let is_explicit =
@@ -276,12 +289,9 @@ fn read_publish(
         }
         Ok(caller.authorize(key)?)
     };
-    let key = match checked() {
-        Ok(key) => key,
-        Err(rejection) => return Ok(Err(rejection)),
-    };
+    let key = checked().map_err(UnusablePublish::Rejected)?;
     let content = Bytes::from(content.into_bytes().into_boxed_slice());
-    Ok(Ok(PublishRequest {
+    Ok(PublishRequest {
         content_type: content_type.unwrap_or_default(),
         lacks_type: !can_keep,
         metadata,
@@ -289,7 +299,7 @@ fn read_publish(
             .map(|md5| Md5::parse(&md5).map_or(ExpectedMd5::NeverEqual, ExpectedMd5::Digest)),
         rule,
         ..PublishRequest::new(key, content, write_source)
-    }))
+    })
 }
 
 /// Returns the user, address and note to store with a change. The audit log shows the address, so

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use hyper::StatusCode;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::gray::MAX_GRAY_RELEASES;
 use quorate_core::model::history::MAX_NOTE_CHARS;
@@ -221,39 +220,6 @@ impl OperationError {
     /// Returns whether the data quota rejected the write.
     pub(crate) const fn is_over_quota(&self) -> bool {
         matches!(self, Self::Propose { cause: ProposeError::OverQuota { .. }, .. })
-    }
-
-    /// Returns the HTTP status.
-    pub(crate) const fn status(&self) -> StatusCode {
-        match self {
-            Self::CasMismatch { .. }
-            | Self::GrayCasMismatch
-            | Self::FieldDoesNotFit { .. }
-            | Self::History => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::FieldTooLong(_)
-            | Self::InvalidNote
-            | Self::TooManyGrayReleases
-            | Self::InUse
-            | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
-            Self::OverCapacity { .. }
-            | Self::Propose { cause: ProposeError::OverQuota { .. }, .. } => {
-                StatusCode::TOO_MANY_REQUESTS
-            }
-            Self::Exists { .. } => StatusCode::GONE,
-            Self::Policy { .. } | Self::PolicyChanged | Self::InRollout { .. } => {
-                StatusCode::CONFLICT
-            }
-            Self::Propose { cause: ProposeError::TooLarge { .. }, .. } => {
-                StatusCode::PAYLOAD_TOO_LARGE
-            }
-            Self::NotFound { .. } => StatusCode::NOT_FOUND,
-            Self::Superseded { .. }
-            | Self::Propose { .. }
-            | Self::Read(_)
-            | Self::Work(_)
-            | Self::BodiesInFlight
-            | Self::ResponsesInFlight => StatusCode::SERVICE_UNAVAILABLE,
-        }
     }
 
     /// Returns the position of the failing item in an atomic change, starting at 1, or 0 if there

@@ -1,9 +1,46 @@
-//! The HTTP statuses of naming and AI registry errors, which the Nacos and the native routes share.
+//! The HTTP statuses of the domain's errors, which the Nacos and the native routes share.
 
 use hyper::StatusCode;
+use quorate_raft::error::ProposeError;
 
 use crate::domain::ai::error::AiError;
+use crate::domain::operation::error::OperationError;
 use crate::domain::operation::naming_error::NamingRejection;
+
+impl OperationError {
+    /// Returns the HTTP status.
+    pub(crate) const fn status(&self) -> StatusCode {
+        match self {
+            Self::CasMismatch { .. }
+            | Self::GrayCasMismatch
+            | Self::FieldDoesNotFit { .. }
+            | Self::History => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::FieldTooLong(_)
+            | Self::InvalidNote
+            | Self::TooManyGrayReleases
+            | Self::InUse
+            | Self::Invalid { .. } => StatusCode::BAD_REQUEST,
+            Self::OverCapacity { .. }
+            | Self::Propose { cause: ProposeError::OverQuota { .. }, .. } => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
+            Self::Exists { .. } => StatusCode::GONE,
+            Self::Policy { .. } | Self::PolicyChanged | Self::InRollout { .. } => {
+                StatusCode::CONFLICT
+            }
+            Self::Propose { cause: ProposeError::TooLarge { .. }, .. } => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
+            Self::NotFound { .. } => StatusCode::NOT_FOUND,
+            Self::Superseded { .. }
+            | Self::Propose { .. }
+            | Self::Read(_)
+            | Self::Work(_)
+            | Self::BodiesInFlight
+            | Self::ResponsesInFlight => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
 
 pub(crate) const fn naming_status(kind: NamingRejection) -> StatusCode {
     match kind {

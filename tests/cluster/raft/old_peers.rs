@@ -25,7 +25,7 @@ fn mismatch(peer: &Node, release: &str) -> String {
 }
 
 async fn alarms(node: &Node) -> String {
-    cluster_status(node.client()).await["alarms"].to_string()
+    cluster_status(node.client()).await["problems"].to_string()
 }
 
 async fn wait_for_alarm(node: &Node, text: &str) {

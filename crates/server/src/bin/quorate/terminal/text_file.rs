@@ -123,6 +123,8 @@ pub(crate) fn decode(bytes: &[u8], name: Option<&str>) -> Result<String> {
     let encoding = name.map_or(Ok(UTF_8), parse_encoding)?;
     match text_encoding::decode(bytes, encoding, Nul::Rejected) {
         Ok(text) => Ok(text.into_owned()),
+        // The flag does not override a byte order mark.
+        Err(error) if Encoding::for_bom(bytes).is_some() => Err(error.into()),
         Err(error) => bail!("{error}, or pass its encoding with --encoding"),
     }
 }
@@ -233,5 +235,7 @@ mod tests {
         assert_eq!(error(read_unicode_content(path)), plain);
         assert_eq!(error(read(path, None)), with_flag);
         assert_eq!(error(read_content(path, None)), with_flag);
+        std::fs::write(path, b"\xef\xbb\xbfcaf\xe9").unwrap();
+        assert_eq!(error(read(path, Some("latin1"))), plain, "the mark overrides the flag");
     }
 }

@@ -257,6 +257,8 @@ impl Node {
         let members = all.iter().cloned().map(|ClusterMember { id, member, is_voter }| {
             let (release, feature_level) = if id == local_id {
                 (Some(RELEASE.to_owned()), Some(FEATURE_LEVEL))
+            } else if let Some(peer) = context.peer_statuses.unsupported(id) {
+                (Some(peer.release().to_owned()), Some(peer.0.feature_level.max(1)))
             } else {
                 context.peers.incarnations.release(id)
             };

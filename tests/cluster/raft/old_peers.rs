@@ -12,7 +12,7 @@ use super::upgrade::feature_level;
 use super::upgrade::fixture::{keep_history, prepare_stopped_cluster};
 use crate::harness::{
     Cluster, Key, Node, Options, READY_TIMEOUT, assert_holds, cluster_command, cluster_status,
-    wait_until,
+    quorate, wait_until,
 };
 
 /// Longer than the interval of the handshakes, and than that of the attempts to raise the level.
@@ -26,6 +26,16 @@ fn mismatch(peer: &Node, release: &str) -> String {
 
 async fn alarms(node: &Node) -> String {
     cluster_status(node.client()).await["problems"].to_string()
+}
+
+/// Returns the codes of the critical problems that `quorate doctor` reports, and its whole output.
+async fn doctor(node: &Node) -> (Vec<String>, String) {
+    let server = format!("http://{}", node.client().address());
+    let output = quorate(&["doctor", "--json", "--server", &server]).await.stdout;
+    let report: serde_json::Value = serde_json::from_str(&output).expect("JSON");
+    let problems = report["problems"].as_array().expect("a list").iter();
+    let critical = problems.filter(|it| it["severity"] == "critical");
+    (critical.map(|it| it["code"].as_str().unwrap().to_owned()).collect(), output)
 }
 
 async fn wait_for_alarm(node: &Node, text: &str) {
@@ -58,6 +68,9 @@ async fn old_member_is_rejected_until_it_is_upgraded() {
     let log = cluster.nodes()[0].log();
     let errors = log.lines().filter(|line| line.contains("ERROR") && line.contains(&expected));
     assert_eq!(errors.count(), 1, "{log}");
+    let (critical, report) = doctor(&cluster.nodes()[0]).await;
+    assert!(critical.is_empty() && report.contains(&expected), "{report}");
+    assert!(!report.contains("writes fail") && !report.contains("cannot reach"), "{report}");
 
     old.stop().await;
     cluster.start_all();
@@ -96,10 +109,14 @@ async fn only_upgraded_node_reports_the_releases_instead_of_a_lost_quorum() {
     // That alarm has a delay of five seconds.
     let has_no_other = async || !alarms(node).await.contains("quorum lost");
     assert_holds("no alarm for the quorum", Duration::from_secs(7), has_no_other).await;
+    let (critical, report) = doctor(node).await;
+    assert_eq!(critical, ["member_rejected"; 2], "{report}");
+    assert!(!report.contains("cluster recover"), "{report}");
 
     first.stop().await;
     second.stop().await;
     wait_for_alarm(node, "quorum lost").await;
+    assert_eq!(doctor(node).await.0, ["quorum_lost"]);
 }
 
 #[tokio::test]
@@ -126,6 +143,10 @@ async fn level_stays_below_floor_while_a_member_reports_a_lower_one() {
     let publish = "/nacos/v1/cs/configs?group=G&dataId=new&content=x";
     let rejected = cluster.client(0).call("POST", publish).await.unwrap();
     assert_eq!((rejected.status, rejected.header("Quorate-Error")), (503, Some("feature_level")));
+    assert!(rejected.text().contains("upgrade or stop the members"), "{rejected:?}");
+    let (critical, report) = doctor(&cluster.nodes()[0]).await;
+    assert!(critical.contains(&"member_rejected".to_owned()), "{report}");
+    assert!(report.contains("writes fail") && !report.contains("Writes continue"), "{report}");
     let error = cluster_command(cluster.client(1), &["finish-upgrade"]).await.expect_failure();
     let address = cluster.nodes()[2].peer();
     assert!(error.contains(&format!("{address} runs an older release")), "{error}");

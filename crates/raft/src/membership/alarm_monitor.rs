@@ -142,10 +142,8 @@ impl MemberMonitor {
             self.replica.clock.expire_wall_clocks();
         }
         let latency = latency_alarm(&self.peers);
-        let has_unsupported_voter = unreachable.clone().filter(|it| it.is_voter).any(|it| {
-            let address = self.peers.address_of(it.id, &it.member.peer);
-            self.peer_statuses.get(&address).unsupported.is_some()
-        });
+        let is_unsupported = |it: &ClusterMember| self.peer_statuses.unsupported(it.id).is_some();
+        let has_unsupported_voter = members.iter().any(|it| it.is_voter && is_unsupported(it));
         // If high latency, divergence or a voter's release explains the missing leader, raise only
         // the alarm that names the cause.
         let is_unexplained = is_leaderless
@@ -186,11 +184,9 @@ impl MemberMonitor {
         // Skip a member if a different node or an unsupported release responds at its address. Other
         // alarms cover those cases.
         let unreachable: BTreeMap<_, _> = unreachable
+            .filter(|it| !is_unsupported(it))
             .map(|it| (it.id, self.peers.address_of(it.id, &it.member.peer)))
-            .filter(|(_, address)| {
-                let status = self.peer_statuses.get(address);
-                !status.is_reachable && status.unsupported.is_none()
-            })
+            .filter(|(_, address)| !self.peer_statuses.get(address).is_reachable)
             .collect();
         self.alarms.clear_matching(
             |it| matches!(it, AlarmKind::MemberUnreachable(id) if !unreachable.contains_key(id)),

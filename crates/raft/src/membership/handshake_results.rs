@@ -127,6 +127,16 @@ impl PeerStatuses {
         self.addresses.lock().get(address).cloned().unwrap_or_default()
     }
 
+    /// Returns the node with this ID if it responded to its last hello RPC with an unsupported release.
+    pub(crate) fn unsupported(&self, id: NodeId) -> Option<UnsupportedPeer> {
+        let addresses = self.addresses.lock();
+        addresses
+            .values()
+            .filter_map(|it| it.unsupported.as_ref())
+            .find(|it| it.0.id == id)
+            .cloned()
+    }
+
     /// Returns a sentence, with a leading period, that names the last error of each address. It is
     /// empty if none has an error.
     pub(crate) fn describe_errors(&self, addresses: &[String]) -> String {

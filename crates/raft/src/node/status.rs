@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_core::store::Fingerprint;
 
 use super::alarms::Alarm;
+use super::version::is_supported_release;
 use crate::types::{LogIndex, Member, NodeId};
 
 /// A node's Raft role.
@@ -41,6 +42,20 @@ pub struct MemberStatus {
     pub release: Option<String>,
     /// The highest feature level that the member supports, if known.
     pub feature_level: Option<u32>,
+}
+
+impl MemberStatus {
+    /// Returns whether the member responds, but runs a release that this node rejects.
+    #[must_use]
+    pub fn is_unsupported(&self) -> bool {
+        self.release.as_deref().is_some_and(|release| !is_supported_release(release))
+    }
+
+    /// Returns whether the member does not respond.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        !self.is_reachable && !self.is_unsupported()
+    }
 }
 
 /// A point-in-time view of one node and its cluster.

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::node::alarms::Alarm;
-use crate::node::version::{OLDEST_SUPPORTED_RELEASE, RELEASE, is_supported_release};
+use crate::node::version::{FLOOR_LEVEL, OLDEST_SUPPORTED_RELEASE, RELEASE, is_supported_release};
 use crate::types::NodeId;
 
 /// Maximum number of remembered peers. The next handshake records a forgotten one again.
@@ -35,19 +35,26 @@ pub(crate) struct PeerRelease {
 pub(crate) struct UnsupportedPeer(pub(crate) PeerRelease);
 
 impl UnsupportedPeer {
+    /// Returns the peer's release, as operators see it.
+    pub(crate) fn release(&self) -> &str {
+        if self.0.release.is_empty() { "0.2.0 or earlier" } else { &self.0.release }
+    }
+
     pub(crate) fn alarm(&self) -> Alarm {
-        let PeerRelease { address, release, .. } = &self.0;
-        let release = if release.is_empty() { "0.2.0 or earlier" } else { release };
-        Alarm::new(
-            format!(
-                "the node at {address} runs release {release}, which release {RELEASE} does not \
-                 accept as a peer"
-            ),
-            format!(
-                "upgrade all nodes to {OLDEST_SUPPORTED_RELEASE} before you upgrade any further, or \
-                 stop all nodes and upgrade them together (docs/operations/upgrades.md)"
-            ),
-        )
+        let address = &self.0.address;
+        let release = self.release();
+        let mut condition = format!(
+            "the node at {address} runs release {release}, which release {RELEASE} does not accept \
+             as a peer"
+        );
+        if self.0.feature_level < FLOOR_LEVEL {
+            condition += ". If it is a member, writes fail on upgraded nodes until it is stopped";
+        }
+        let remedy = format!(
+            "upgrade all nodes to {OLDEST_SUPPORTED_RELEASE} before you upgrade any further, or stop \
+             all nodes and upgrade them together (docs/operations/upgrades.md)"
+        );
+        Alarm::new(condition, remedy)
     }
 
     /// Returns the peer if this node's own check has failed a call with `status`.

@@ -164,10 +164,12 @@ impl AlarmDetail {
 
 /// Returns the alarm for the members that this node cannot reach, with their HTTP addresses.
 pub(crate) fn unreachable_members(status: &Status) -> Option<(AlarmCode, Vec<String>)> {
-    let has_quorum = Quorum::new(status).has_quorum;
-    let code = if has_quorum { AlarmCode::MemberUnreachable } else { AlarmCode::QuorumLost };
-    let members =
-        status.members.iter().filter(|it| !it.is_reachable && (it.is_voter || has_quorum));
+    // A voter with an unsupported release has its own alarm. It may be serving newer data, so the advice
+    // for a lost quorum could lose writes.
+    let is_mixed = status.members.iter().any(|it| it.is_voter && it.is_unsupported());
+    let is_lost = !Quorum::new(status).has_quorum && !is_mixed;
+    let code = if is_lost { AlarmCode::QuorumLost } else { AlarmCode::MemberUnreachable };
+    let members = status.members.iter().filter(|it| it.is_missing() && (it.is_voter || !is_lost));
     let nodes: Vec<String> = members.map(|it| it.member.http.clone()).collect();
     (!nodes.is_empty()).then_some((code, nodes))
 }

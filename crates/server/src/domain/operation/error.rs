@@ -8,6 +8,7 @@ use quorate_core::model::history::MAX_NOTE_CHARS;
 use quorate_core::naming::ServiceKey;
 use quorate_core::time::Revision;
 use quorate_raft::error::{ProposeError, ReadError};
+use quorate_raft::membership::FLOOR_LEVEL;
 
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::platform::work_queue::WorkError;
@@ -296,6 +297,9 @@ fn propose_message(subject: &Subject, cause: &ProposeError) -> String {
         ),
         ProposeError::DiskFull | ProposeError::TooManyOpenFiles => {
             format!("{cause}, data not published, {field}")
+        }
+        ProposeError::FeatureLevel { required: FLOOR_LEVEL, .. } => {
+            format!("{cause}; upgrade or stop the members that run an older release")
         }
         ProposeError::FeatureLevel { .. } => format!(
             "{cause}; upgrade all members first, and run `quorate cluster finish-upgrade` if the \

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_raft::membership::FLOOR_LEVEL;
 use quorate_raft::node::status::Status;
 use quorate_raft::node::{Node, RECOVERY_ADVICE};
 use serde_json::json;
@@ -32,7 +33,7 @@ pub(super) fn add(
     if let Some((code, nodes)) = health::unreachable_members(status) {
         let mut alarm = unreachable(status, code);
         alarm.condition += &node.describe_connection_errors();
-        report.problems.push(problem(&alarm, nodes, detail));
+        report.problems.push(problem(&alarm, nodes, detail, status));
     }
     let mut raised_by = BTreeMap::<&RaisedAlarm, Vec<String>>::new();
     for response in responses {
@@ -40,7 +41,8 @@ pub(super) fn add(
             raised_by.entry(alarm).or_default().push(response.address.clone());
         }
     }
-    let problems = raised_by.into_iter().map(|(alarm, nodes)| problem(alarm, nodes, detail));
+    let problems =
+        raised_by.into_iter().map(|(alarm, nodes)| problem(alarm, nodes, detail, status));
     report.problems.extend(problems);
     // Without their details, the alarms of several nodes can look the same.
     report.problems.dedup_by(|a, b| a.command.is_none() && a.summary == b.summary);
@@ -67,12 +69,16 @@ fn is_covered(code: AlarmCode, report: &ProblemReport) -> bool {
         })
 }
 
+fn accepts_writes(status: &Status) -> bool {
+    status.leader.is_some() && status.feature_level >= FLOOR_LEVEL
+}
+
 fn unreachable(status: &Status, code: AlarmCode) -> RaisedAlarm {
     let is_quorum_lost = code == AlarmCode::QuorumLost;
-    let can_write = !is_quorum_lost && status.leader.is_some();
+    let can_write = !is_quorum_lost && accepts_writes(status);
     let effect = if can_write { "Writes continue" } else { "Writes fail" };
     let last_resort = if is_quorum_lost { RECOVERY_ADVICE } else { "replace or remove the member" };
-    let count = status.members.iter().filter(|member| !member.is_reachable).count();
+    let count = status.members.iter().filter(|member| member.is_missing()).count();
     let local = &status.local_member.http;
     let total = status.members.len();
     RaisedAlarm {
@@ -84,7 +90,12 @@ fn unreachable(status: &Status, code: AlarmCode) -> RaisedAlarm {
     }
 }
 
-fn problem(alarm: &RaisedAlarm, mut nodes: Vec<String>, detail: AlarmDetail) -> Problem {
+fn problem(
+    alarm: &RaisedAlarm,
+    mut nodes: Vec<String>,
+    detail: AlarmDetail,
+    status: &Status,
+) -> Problem {
     let code = json!(alarm.code).as_str().unwrap_or_default().to_owned();
     let mut summary = format!("Cluster alarm: {}", code.replace('_', " "));
     if detail == AlarmDetail::Codes {
@@ -101,7 +112,8 @@ fn problem(alarm: &RaisedAlarm, mut nodes: Vec<String>, detail: AlarmDetail) -> 
             "Ask an administrator to run `quorate doctor`",
         )
     };
-    let is_critical = CRITICAL.contains(&alarm.code);
+    let is_critical = CRITICAL.contains(&alarm.code)
+        || alarm.code == AlarmCode::MemberRejected && !accepts_writes(status);
     Problem {
         code,
         severity: if is_critical { ProblemSeverity::Critical } else { ProblemSeverity::Warning },

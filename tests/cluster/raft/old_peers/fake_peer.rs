@@ -10,7 +10,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tonic::codegen::http;
 use tonic::server::UnaryService;
 use tonic::transport::Endpoint;
@@ -63,7 +63,7 @@ impl UnaryService<()> for HelloReply {
 pub(super) struct FakePeer {
     hello: HelloRequest,
     other_calls: Arc<AtomicUsize>,
-    server: JoinHandle<()>,
+    server: JoinSet<()>,
 }
 
 fn node_id(node: &Node) -> u64 {
@@ -91,7 +91,8 @@ impl FakePeer {
             }
         });
         let listener = TcpListener::bind(node.peer_address()).await.unwrap();
-        let server = tokio::spawn(async move {
+        let mut server = JoinSet::new();
+        server.spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let stream = TokioIo::new(listener.accept().await.unwrap().0);
@@ -133,8 +134,7 @@ impl FakePeer {
     }
 
     /// Closes the port and all connections.
-    pub(super) async fn stop(self) {
-        self.server.abort();
-        assert!(self.server.await.unwrap_err().is_cancelled());
+    pub(super) async fn stop(mut self) {
+        self.server.shutdown().await;
     }
 }

@@ -69,6 +69,7 @@ impl Prompt {
 }
 
 #[tokio::test]
+#[ignore = "system: needs setsid from util-linux"]
 async fn typed_password_is_set_with_or_without_a_controlling_terminal() {
     let cluster = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
     for (user, setsid_flags) in [("attached", &["--ctty"][..]), ("detached", &[])] {
@@ -82,6 +83,7 @@ async fn typed_password_is_set_with_or_without_a_controlling_terminal() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs setsid from util-linux"]
 async fn aborted_prompt_restores_echo_and_creates_no_user() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
     for (name, keys, error) in [

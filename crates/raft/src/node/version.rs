@@ -13,7 +13,8 @@
 /// - 9: transactions, rollouts, policies, label rules, events and cluster operations
 /// - 10: rollouts by application, probe gates, chat webhooks and endpoint headers
 /// - 11: eviction of history entries and events by namespace
-pub const FEATURE_LEVEL: u32 = 11;
+/// - 12: ended periods of weekly freezes
+pub const FEATURE_LEVEL: u32 = 12;
 
 /// The feature level that every write may assume. A cluster whose data has a lower level rises to this
 /// one before it accepts a write. Lower levels only affect how stored entries are applied.

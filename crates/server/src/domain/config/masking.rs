@@ -74,6 +74,16 @@ impl ContentDigest {
     }
 }
 
+/// What a request asks for in a namespace that has no masking rules.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DefaultMasking {
+    /// A caller with read permission gets the stored content.
+    #[default]
+    Off,
+    /// Content in which the built-in rules find a secret is masked.
+    BuiltIn,
+}
+
 /// The masking rules of a namespace.
 #[derive(Debug, Clone)]
 pub enum NamespaceSecrets {
@@ -341,9 +351,10 @@ pub(crate) fn diff(
     key: &Allowed<Masked, GroupKey>,
     before: Option<&ContentVersion>,
     after: Option<&ContentVersion>,
+    default: DefaultMasking,
 ) -> ContentDiff {
     let [before, after] = [before, after].map(|version| AllowedVersion { key, version });
-    diff_configs(state, incoming, caller, &before, &after)
+    diff_configs(state, incoming, caller, &before, &after, default)
 }
 
 impl SecretComparison {
@@ -362,6 +373,7 @@ fn diff_configs<'a>(
     caller: &Caller,
     before: &AllowedVersion<'a, Masked>,
     after: &AllowedVersion<'a, Masked>,
+    default: DefaultMasking,
 ) -> ContentDiff {
     let may_reveal = [before, after].iter().all(|side| caller.can(&**side.key, Action::Read));
     let comparison = SecretComparison::of(caller, before.key, after.key);
@@ -369,7 +381,14 @@ fn diff_configs<'a>(
         data_id: side.key.data_id(),
         masking: NamespaceSecrets::load(state, side.key.namespace())
             .and(incoming)
-            .masking_for(caller, side.key),
+            .masking_for(caller, side.key)
+            .or_else(|| {
+                let masking = ConfigMasking::built_in();
+                let has_secret = |it| masking.finds_literal_secret(side.key.data_id(), it);
+                let is_masked =
+                    default == DefaultMasking::BuiltIn && side.version.is_some_and(has_secret);
+                is_masked.then_some(masking)
+            }),
         version: side.version,
     };
     ContentDiff { may_reveal, ..ContentDiff::new(&operand(before), &operand(after), comparison) }

@@ -263,6 +263,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
         let query = parse_query(&request.parts)?;
         (request::flag(&query, "diff")?, request::flag(&query, "reveal")?)
     };
+    let default = request.parameters()?.default_masking()?;
     let caller = request.caller().clone();
     let rollout = query::find_visible(&app.node, &caller, id, app.deadline()).await?;
     let live = app.rollouts.gates(&app.node, &rollout).await;
@@ -287,7 +288,8 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
             let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
             let timer = PageTimer::start(cancellation);
             let stored = context.find(id)?;
-            view::add_diffs(context, &stored, auditor.as_ref(), &mut view, progress, &timer)
+            let auditor = auditor.as_ref();
+            view::add_diffs(context, &stored, auditor, default, &mut view, progress, &timer)
                 .map(|progress| (view, progress))
         });
         (view, progress) = turn.await.map_err(scan_failed)??;
@@ -411,6 +413,7 @@ pub(crate) mod docs {
             "reveal",
             "Do not mask the diffs. Requires read permission, and is audited.",
         ))
+        .param(Param::mask())
         .response(200, "The rollout")
         .response(404, "The rollout does not exist")
     }

@@ -29,6 +29,8 @@ const MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/access/pre
 const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
+    ApiFeature::parameter("GET", "/quorate/v1/configs/diff", "mask"),
+    ApiFeature::parameter("GET", "/quorate/v1/rollouts/{id}", "mask"),
 ];
 
 /// The routes, with those below them, that need no [`MARKER`]. An operator uses them to back up and
@@ -57,6 +59,10 @@ struct ApiFeature<'a> {
 impl<'a> ApiFeature<'a> {
     const fn operation(method: &'a str, route: &'a str) -> Self {
         Self { method, route, parameter: None }
+    }
+
+    const fn parameter(method: &'a str, route: &'a str, name: &'a str) -> Self {
+        Self { method, route, parameter: Some(name) }
     }
 
     fn is_used_by(&self, method: &Method, path: &str) -> bool {

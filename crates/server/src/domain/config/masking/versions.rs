@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::view::HiddenReason;
 use super::{
-    AllowedVersion, ContentDiff, ContentVersion, NamespaceSecrets, RevealAuditor, diff,
-    diff_configs, reveal_diff,
+    AllowedVersion, ContentDiff, ContentVersion, DefaultMasking, NamespaceSecrets, RevealAuditor,
+    diff, diff_configs, reveal_diff,
 };
 use crate::auth::{Action, Allowed, Caller, Masked, Read};
 use crate::domain::config::history;
@@ -282,6 +282,7 @@ pub(crate) fn compare(
     QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     [before, after]: &[SelectedVersion<Masked>; 2],
+    default: DefaultMasking,
 ) -> Result<ContentDiff, VersionError> {
     let old = before.content(state)?;
     let new = after.content(state)?;
@@ -293,11 +294,12 @@ pub(crate) fn compare(
             &before.key,
             old.as_ref(),
             new.as_ref(),
+            default,
         ));
     }
     let before = AllowedVersion { key: &before.key, version: old.as_ref() };
     let after = AllowedVersion { key: &after.key, version: new.as_ref() };
-    Ok(diff_configs(state, &NamespaceSecrets::None, caller, &before, &after))
+    Ok(diff_configs(state, &NamespaceSecrets::None, caller, &before, &after, default))
 }
 
 /// Compares the stored content of two versions, and audits the reveal.

@@ -115,11 +115,13 @@ pub(crate) async fn diff(request: NativeRequest) -> NativeResult<Json<ContentDif
             SelectedVersion { key: caller.authorize_masked(first)?, selector: from },
             SelectedVersion { key: caller.authorize_masked(second)?, selector: to },
         ];
+        let default = parameters.default_masking()?;
         if is_empty {
-            versions::compare(&state, &caller, &sides)
+            versions::compare(&state, &caller, &sides, default)
         } else {
-            let diff =
-                request.app.scan_documents(move |_, _| versions::compare(&state, &caller, &sides));
+            let diff = request
+                .app
+                .scan_documents(move |_, _| versions::compare(&state, &caller, &sides, default));
             diff.await.map_err(scan_failed)?
         }
     };
@@ -178,6 +180,7 @@ pub(crate) mod docs {
             "Data ID of the second version. Default: that of the first.",
         ))
         .param(Param::reveal())
+        .param(Param::mask())
         .response(200, "The texts")
         .response(404, "A version does not exist")
     }

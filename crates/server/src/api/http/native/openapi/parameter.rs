@@ -141,6 +141,12 @@ impl Param {
         Self::flag("reveal", text).default(false)
     }
 
+    pub(crate) fn mask() -> Self {
+        let text = "With built-in, content in which the built-in rules find a secret is masked \
+                    even if its namespace has no masking rules. Ignored with reveal.";
+        Self::choice("mask", &["off", "built-in"], text).default("off")
+    }
+
     pub(crate) fn console_header() -> Self {
         let text = "Form-encoded. prefix is the path before /console/ as the browser sees it, and \
                     user is the user whom the page shows. Other routes accept the session cookie \

@@ -13,6 +13,7 @@ use crate::api::state::App;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::document::key_name::KeyName;
 use crate::domain::config::await_consistency;
+use crate::domain::config::masking::DefaultMasking;
 use crate::domain::operation::config_kind::ConfigKind;
 
 /// The query parameters of a request.
@@ -89,6 +90,11 @@ impl<'a> QueryParameters<'a> {
     /// Returns whether the request has `reveal=true`.
     pub(crate) fn is_reveal(&self) -> NativeResult<bool> {
         self.choice("reveal", [("false", false), ("true", true)])
+    }
+
+    /// Parses the `mask` parameter.
+    pub(crate) fn default_masking(&self) -> NativeResult<DefaultMasking> {
+        self.choice("mask", [("off", DefaultMasking::Off), ("built-in", DefaultMasking::BuiltIn)])
     }
 
     /// Parses a comma-separated list.

@@ -3,7 +3,9 @@
 use crate::api::native_types::rollout::{RolloutChangeView, RolloutView, RolloutWait};
 use crate::auth::{Action, Allowed, Read};
 use crate::codec::date::iso8601;
-use crate::domain::config::masking::{self, ContentDiff, NamespaceSecrets, RevealAuditor};
+use crate::domain::config::masking::{
+    self, ContentDiff, DefaultMasking, NamespaceSecrets, RevealAuditor,
+};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::rollout::access::{counted_approvals, is_author_permitted, is_author_removed};
@@ -146,6 +148,7 @@ pub(super) fn add_diffs(
     context: ActionContext<'_>,
     stored: &StoredRollout,
     auditor: Option<&RevealAuditor<'_>>,
+    default: DefaultMasking,
     view: &mut RolloutView,
     mut progress: DiffProgress,
     timer: &PageTimer<'_>,
@@ -165,9 +168,18 @@ pub(super) fn add_diffs(
         let diff: ContentDiff = if let Some(auditor) = auditor {
             masking::reveal_diff(state, auditor, &caller.authorize::<Read, _>(key)?, before, after)
         } else if stored.rollout.is_granted_by_name(caller, Action::Read) {
-            masking::diff(state, &incoming, caller, &Allowed::unchecked(key), before, after)
+            masking::diff(
+                state,
+                &incoming,
+                caller,
+                &Allowed::unchecked(key),
+                before,
+                after,
+                default,
+            )
         } else {
-            masking::diff(state, &incoming, caller, &caller.authorize_masked(key)?, before, after)
+            let key = caller.authorize_masked(key)?;
+            masking::diff(state, &incoming, caller, &key, before, after, default)
         };
         progress.bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
         change.diff = Some(diff);

@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod backup;
+pub mod batch_read;
 pub mod cluster;
 pub mod config;
 pub mod encryption;

@@ -5,7 +5,8 @@
 //!   and their reports.
 //! - [`field_limits`], [`capacity`], [`content_check`], [`validation`]: the checks of a write.
 //!   [`registry_check`], [`registry_gaps`], [`dubbo`]: those for the configs that programs maintain.
-//! - [`client_read`], [`long_poll`], [`poll_switches`]: the reads of clients.
+//! - [`client_read`], [`long_poll`], [`poll_switches`]: the reads of clients. [`batch_read`]: those of
+//!   bulk commands.
 //! - [`listeners`], [`listener_clients`], [`read_tracker`]: the clients that wait for a change.
 //! - [`list`], [`search`], [`content_search`], [`gray_list`]: lists and searches.
 //! - [`history`], [`key_history`], [`restore`]: earlier versions.
@@ -14,6 +15,7 @@
 //! - [`large_content`]: content that a gRPC client may be unable to receive.
 
 pub mod atomic_changes;
+pub(crate) mod batch_read;
 pub(crate) mod bulk;
 pub(crate) mod capacity;
 pub(crate) mod client_read;

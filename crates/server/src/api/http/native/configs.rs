@@ -1,10 +1,12 @@
 //! Lists configs with filtering, sorting and pagination.
 //!
 //! - [`masked`], [`history`], [`search`]: versions, changes and content.
+//! - [`batch_read`]: several configs in one request.
 //! - [`listeners`]: the clients that listen to a config.
 //! - [`gray`], [`gray_changes`]: gray releases.
 //! - [`validate`], [`promotion`]: checks and plans that precede a publish.
 
+pub(crate) mod batch_read;
 pub(crate) mod gray;
 pub(crate) mod gray_changes;
 pub(crate) mod history;

@@ -15,7 +15,8 @@ use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
 };
 use crate::api::http::native::configs::{
-    self, gray, gray_changes, history, listeners, masked, promotion, replacement, search, validate,
+    self, batch_read, gray, gray_changes, history, listeners, masked, promotion, replacement,
+    search, validate,
 };
 use crate::api::http::native::events::{self, integrations, watch};
 use crate::api::http::native::locks::{self, held};
@@ -72,6 +73,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/masking" Native call!(masked::rules, QUERY), MASKED_READ;
     GET Root "/quorate/v1/configs/pairs" Native call!(promotion::pairs, QUERY), MASKED_LIST;
     POST Root "/quorate/v1/configs/promotion" Native call!(promotion::plan, QUERY), READ;
+    POST Root "/quorate/v1/configs/read" Native call!(batch_read::read, QUERY), READ;
     GET Root "/quorate/v1/configs/readers" Native call!(usage::readers_of_one, QUERY), READ;
     POST Root "/quorate/v1/configs/readers" Native call!(usage::readers_of_many, SYNCED_COMMAND), READ;
     POST Root "/quorate/v1/configs/replacement" Native call!(replacement::plan, QUERY), READ;

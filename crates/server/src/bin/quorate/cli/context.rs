@@ -3,9 +3,11 @@
 //! - [`api_command`]: the trait that most commands implement, and the code that runs them.
 //! - [`scoped_args`]: adds `--namespace`, `--group` and `--reveal` to such a command.
 //! - [`paging`], [`watch_loop`]: read paginated lists, and wait for changes.
+//! - [`batch_read`]: reads many configurations with few requests.
 //! - [`seen_namespaces`], [`namespace_check`]: warn about a namespace that does not exist.
 
 pub(super) mod api_command;
+pub(super) mod batch_read;
 pub(super) mod namespace_check;
 pub(super) mod paging;
 pub(super) mod scoped_args;

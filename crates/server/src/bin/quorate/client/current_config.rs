@@ -1,6 +1,7 @@
 //! The current version of a configuration, as the Nacos API returns it.
 
 use anyhow::{Result, ensure};
+use quorate::api::native_types::batch_read::ConfigWithContent;
 use quorate_core::content::Md5;
 use serde::Deserialize;
 
@@ -36,6 +37,26 @@ pub(crate) struct CurrentConfig {
     /// The time of the last change, in Unix milliseconds.
     #[serde(deserialize_with = "or_default")]
     pub(crate) modify_time: u64,
+}
+
+/// Gives the same result as the Nacos route, which reports some empty fields as null.
+impl From<ConfigWithContent> for CurrentConfig {
+    fn from(config: ConfigWithContent) -> Self {
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+        Self {
+            content: Some(config.content),
+            reported_md5: Some(config.md5),
+            content_type: Some(config.r#type),
+            desc: non_empty(config.description),
+            config_tags: non_empty(config.tags),
+            app_name: Some(config.app),
+            r#use: non_empty(config.r#use),
+            effect: non_empty(config.effect),
+            schema: non_empty(config.schema),
+            encrypted_data_key: Some(config.encrypted_data_key),
+            modify_time: config.time,
+        }
+    }
 }
 
 impl CurrentConfig {

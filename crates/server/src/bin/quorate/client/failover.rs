@@ -14,9 +14,10 @@ use super::url_prefix::MountError;
 use super::{ApiClient, ApiResponse, OutgoingRequest};
 
 /// The `POST` routes that write nothing, so that another node can be tried after any failure.
-const READS_WITH_BODY: [&str; 4] = [
+const READS_WITH_BODY: [&str; 5] = [
     "/quorate/v1/changes/reach",
     "/quorate/v1/configs/promotion",
+    "/quorate/v1/configs/read",
     "/quorate/v1/configs/replacement",
     "/quorate/v1/search",
 ];

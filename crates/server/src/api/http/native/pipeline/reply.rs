@@ -9,7 +9,7 @@ use hyper::{HeaderMap, StatusCode};
 use serde::Serialize;
 
 use crate::api::http::response::audit_subject::AuditSubject;
-use crate::api::http::response::budget::json_within_budget;
+use crate::api::http::response::budget::{json_within_budget, with_content};
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, EarlyResponse, PLAIN_JSON, Response};
 use crate::api::state::{App, ScanError};
@@ -34,6 +34,21 @@ impl<T: Serialize> Json<T> {
     /// with 503 if the budget is exhausted. Never use it after a write.
     pub(crate) fn within_budget(app: &App, body: &T) -> NativeResult<Self> {
         let response = json_within_budget(app, &PLAIN_JSON, body).map_err(|it| failed(&it))?;
+        Ok(Self { response, body: PhantomData })
+    }
+
+    /// Returns a 200 response with stored content, whose JSON has at most `bytes`. Waits for that much
+    /// of the budget before `render` copies the content, and fails with 503 at the deadline.
+    pub(crate) async fn awaiting_budget(
+        app: &App,
+        bytes: usize,
+        render: impl FnOnce() -> T + Send + 'static,
+    ) -> NativeResult<Self>
+    where
+        T: 'static,
+    {
+        let write = move || response::json(StatusCode::OK, &PLAIN_JSON, &render());
+        let response = with_content(app, bytes, write).await.map_err(|it| failed(&it))?;
         Ok(Self { response, body: PhantomData })
     }
 

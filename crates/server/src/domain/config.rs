@@ -25,6 +25,7 @@ pub(crate) mod dry_run;
 pub mod dubbo;
 pub(crate) mod field_limits;
 pub(crate) mod freezes;
+pub(crate) mod gray_base;
 pub(crate) mod gray_list;
 pub(crate) mod history;
 pub mod key_history;

@@ -346,6 +346,20 @@ pub struct GrayWithContent {
     pub(crate) release: GrayRow,
     pub content: String,
     pub encrypted_data_key: String,
+    /// Present with withBase=true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base: Option<GrayBase>,
+}
+
+/// The formal version that a gray release started from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct GrayBase {
+    pub version: VersionAt,
+    /// Revision of the later change that a promotion would overwrite. Null if the formal content is
+    /// known to be that of the base or of the release.
+    pub overwritten_revision: Option<u64>,
 }
 
 /// The body of `PUT /quorate/v1/gray/release`.

@@ -31,6 +31,7 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
     ApiFeature::parameter("GET", "/quorate/v1/configs/diff", "mask"),
+    ApiFeature::parameter("GET", "/quorate/v1/gray/release", "withBase"),
     ApiFeature::parameter("GET", "/quorate/v1/rollouts/{id}", "mask"),
 ];
 

@@ -3,10 +3,12 @@
 use hyper::StatusCode;
 use quorate_core::model::gray::GrayRule;
 
+use super::history::to_location;
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, error_response};
 use crate::api::http::native::pipeline::request::NativeRequest;
-use crate::api::native_types::config::{GrayPage, GrayRow, GrayWithContent};
+use crate::api::native_types::config::{GrayBase, GrayPage, GrayRow, GrayWithContent};
 use crate::auth::Caller;
+use crate::domain::config::gray_base::{self, FormalAtStart};
 use crate::domain::config::gray_list::{self, ActiveGray, GrayFilter};
 use crate::domain::config::masking::ContentDigest;
 use crate::domain::config::search::TextMatcher;
@@ -51,11 +53,19 @@ pub(crate) async fn get(request: NativeRequest) -> NativeResult<Json<GrayWithCon
         let text = format!("config {} has no active gray release named {name:?}", *key);
         error_response(StatusCode::NOT_FOUND, &text)
     })?;
-    request.reply(&GrayWithContent {
+    let mut found = GrayWithContent {
         release: row(caller, &gray),
         content: String::from_utf8_lossy(&gray.release.content).into_owned(),
         encrypted_data_key: gray.release.encrypted_data_key.to_string(),
-    })
+        base: None,
+    };
+    if parameters.choice("withBase", [("false", false), ("true", true)])? {
+        let FormalAtStart { version, overwritten } =
+            request.scan(move |_, _| gray_base::compare(&state, &gray)).await?;
+        let overwritten_revision = overwritten.map(|it| it.0);
+        found.base = Some(GrayBase { version: to_location(&version), overwritten_revision });
+    }
+    request.reply(&found)
 }
 
 fn row(caller: &Caller, ActiveGray { key, release }: &ActiveGray) -> GrayRow {
@@ -112,6 +122,7 @@ pub(crate) mod docs {
         )
         .params(Param::config_key())
         .param(Param::gray_name())
+        .param(Param::flag("withBase", "Also locate the formal version at the release's start"))
         .response(200, "The gray release")
         .response(404, "The config has no gray release with this name")
     }

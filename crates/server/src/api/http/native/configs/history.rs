@@ -170,7 +170,7 @@ impl KeyListing {
 }
 
 /// Keeps only the location of a version, because the caller may lack permission for its content.
-const fn to_location(version: &PastVersion) -> VersionAt {
+pub(super) const fn to_location(version: &PastVersion) -> VersionAt {
     match version {
         PastVersion::Current(_) => VersionAt::Current,
         PastVersion::Stored { history_id, .. } => VersionAt::Stored { history_id: *history_id },

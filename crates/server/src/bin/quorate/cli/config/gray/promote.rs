@@ -1,18 +1,17 @@
 //! Runs `quorate config gray promote`, which publishes a gray release to all clients.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use quorate::api::native_types::config::{ChangesResult, HistoryOperation, HistoryRow};
+use quorate::api::native_types::config::{ChangesResult, GrayBase, GrayWithContent, VersionAt};
+use quorate::codec::form::encoded;
 use serde_json::json;
 
 use super::args::GrayPromoteArgs;
-use super::{Releases, stop};
-use crate::cli::config::history;
+use super::{GRAY_LIST, Releases, stop};
 use crate::cli::safe_changes::submit::plan::AtomicPlan;
 use crate::cli::safe_changes::submit::report::{DryRunText, Submitted, Verdict};
 use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{is_up_to_date, publish};
 use crate::client::config_metadata::FileMetadata;
-use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
@@ -21,48 +20,8 @@ use crate::terminal::output::{print, print_error};
 const APPROVAL_ADVICE: &str = "a promotion cannot wait for a rollout, so publish the release's content \
     with `config publish --request-approval`, or have an administrator pass --emergency";
 
-/// How the formal content compares with the content that it had when a gray release started.
-enum FormalContent {
-    Unchanged,
-    /// It differs, and was last written at this revision.
-    Changed {
-        revision: u64,
-    },
-    /// The history no longer has the start of the release, or the version at that time.
-    Unknown,
-}
-
-impl FormalContent {
-    /// Compares `live` with the version at the start. `entries` are ordered newest first.
-    fn since_start(release: &str, entries: &[HistoryRow], live: &CurrentConfig) -> Self {
-        // Replacing a release does not merge later publishes into it, so only its creation counts.
-        let is_own = |it: &HistoryRow| it.gray_name.as_deref() == Some(release);
-        let created =
-            entries.iter().position(|it| is_own(it) && it.operation == HistoryOperation::Create);
-        // Deleting the config withdraws the release, and its next start is recorded as an update.
-        let mut since_creation = entries.iter().take(created.unwrap_or(usize::MAX));
-        let deleted = since_creation
-            .position(|it| it.gray_name.is_none() && it.operation == HistoryOperation::Remove);
-        let restarted = deleted.and_then(|at| entries.iter().take(at).rposition(is_own));
-        let Some(start) = restarted.or(created) else { return Self::Unknown };
-        let later: Vec<_> =
-            entries.iter().take(start).filter(|it| it.gray_name.is_none()).collect();
-        let (Some(newest), Some(oldest)) = (later.first(), later.last()) else {
-            return Self::Unchanged;
-        };
-        // An entry stores the version that its change replaced, unless it is a creation.
-        let md5_at_start = match (oldest.operation, &oldest.md5) {
-            (HistoryOperation::Create, _) => None,
-            (_, None) => return Self::Unknown,
-            (_, md5) => md5.clone(),
-        };
-        if md5_at_start == live.md5() {
-            Self::Unchanged
-        } else {
-            Self::Changed { revision: newest.revision }
-        }
-    }
-}
+const OVERWRITE_ADVICE: &str = "Publish content that has both changes and stop the release, or pass \
+    --force to apply the diff";
 
 impl Releases<'_> {
     /// Publishes a gray release's content to all clients and then stops the gray release. In the
@@ -77,11 +36,11 @@ impl Releases<'_> {
         let release = self.existing(name, selector).await?;
         let content = release.content.as_str();
         let release_name = release.rule.release_name();
-        let refusal = if args.force || live.content() == Some(content) {
-            None
-        } else {
-            self.refusal(name, &release_name, &live).await?
-        };
+        let mut refusal = self.overwritten_change(name, &release_name).await?;
+        if let Some(reason) = refusal.take_if(|_| args.force) {
+            print_error(&format!("warning: {reason}"));
+        }
+        let refusal = refusal.map(|reason| format!("{reason}. {OVERWRITE_ADVICE}"));
         let mut diff = String::new();
         if args.dry_run || refusal.is_some() {
             let title = name.to_string();
@@ -134,29 +93,31 @@ impl Releases<'_> {
         Ok(ctx.format_result(&result, message).into())
     }
 
-    /// Returns the reason to refuse a promotion that would revert a later change, if it would.
-    async fn refusal(
+    /// Describes the later change that the promotion would revert, if there is one.
+    async fn overwritten_change(
         &self,
         name: &ResourceName,
         release: &str,
-        live: &CurrentConfig,
     ) -> Result<Option<String>> {
-        let entries = history::all_entries(self.ctx, name).await?;
-        Ok(match FormalContent::since_start(release, &entries, live) {
-            FormalContent::Unchanged => None,
-            FormalContent::Changed { revision } => Some(format!(
+        let path = format!(
+            "{GRAY_LIST}/release?{}&name={}&withBase=true&consistency=linearizable",
+            name.query("dataId"),
+            encoded(release)
+        );
+        let found: GrayWithContent = self.ctx.server.get_json(&path).await?;
+        let GrayBase { version, overwritten_revision } =
+            found.base.context("the server's response lacks the base of the gray release")?;
+        let effect = if matches!(version, VersionAt::Trimmed | VersionAt::Unreadable) {
+            "promoting would replace changes that the history no longer has"
+        } else {
+            "promoting would replace that change"
+        };
+        Ok(overwritten_revision.map(|revision| {
+            format!(
                 "the regular version of {name} changed at revision {revision}, after gray release \
-                 {release} started, and promoting would replace that change. Publish content that \
-                 has both changes and stop the release, or pass --force to apply the diff"
-            )),
-            FormalContent::Unknown => {
-                print_error(&format!(
-                    "warning: cannot check whether {name} has changed since gray release {release} \
-                     started: that part of its history is no longer available"
-                ));
-                None
-            }
-        })
+                 {release} started, and {effect}"
+            )
+        }))
     }
 
     fn report_dry_run(

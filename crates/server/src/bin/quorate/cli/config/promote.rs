@@ -35,7 +35,7 @@ use crate::client::response::is_not_found;
 use crate::terminal::destination::Destination;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{print, print_error};
-use crate::terminal::text_file;
+use crate::terminal::{screen, text_file};
 
 /// A source and a target, with the server's plan for the versions that were read.
 struct ComparedConfigs {
@@ -124,19 +124,24 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
     let ComparedConfigs { from, to, source, target, plan } =
         args.common.compare(ctx, args.selection()).await?;
     if args.common.target.is_none() && target.content().is_none() {
-        warn_about_pair(ctx, args, &from, &to).await;
+        check_pair(ctx, args, &from, &to).await?;
     }
     if let Some(obstacle) = &plan.obstacle {
         bail!("cannot promote {from} to {to} by key: {obstacle}. {}", report::advice(obstacle));
     }
-    for change in &plan.changes {
-        // An override is also the reason that a key is left out.
-        let risks =
-            change.risks.iter().filter(|it| change.is_selected || **it == KeyRisk::Overrides);
-        risks.for_each(|risk| print_error(&report::warning(&change.key, *risk)));
+    let mut summary = report::changes(&plan.changes);
+    if !args.has_selection() && !plan.changes.is_empty() {
+        // Standard output may be the file of `--output-file -`.
+        screen::write(std::io::stderr(), &summary)?;
+        bail!(
+            "no key of {from} is selected for {to}: choose keys with --key KEY, or pass --all. \
+             Nothing was changed"
+        );
+    }
+    for change in plan.changes.iter().filter(|it| it.is_selected) {
+        change.risks.iter().for_each(|risk| print_error(&report::warning(&change.key, *risk)));
     }
     plan.warnings.iter().for_each(|it| print_error(&format!("warning: {it}")));
-    let mut summary = report::changes(&plan.changes);
     if let Some(file) = &args.output_file {
         let content = plan.content.as_deref().or(target.content());
         let content =
@@ -165,24 +170,24 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
     add_json_fields(ctx, output, json!({"keys": plan.changes}))
 }
 
-/// Warns if the target namespace has the source's counterpart under another name. The warning is
-/// advisory, so a failed request does not affect the command.
-async fn warn_about_pair(
+/// Fails if the target namespace has the source's counterpart under another name than `to`.
+async fn check_pair(
     ctx: &CommandContext,
     args: &PromoteKeysArgs,
     from: &ResourceName,
     to: &ResourceName,
-) {
-    let pairs = namespaces::pairs(ctx, &from.namespace, &to.namespace).await.unwrap_or_default();
-    let Some(paired) = pairs.get(from) else { return };
+) -> Result<()> {
+    let pairs = namespaces::pairs(ctx, &from.namespace, &to.namespace).await?;
+    let Some(paired) = pairs.get(from) else { return Ok(()) };
     let [source, target] = [from, paired].map(|it| shell::quote(&it.to_string()));
     let dry_run = if args.common.dry_run || args.output_file.is_some() { " --dry-run" } else { "" };
     let flags = args.selection_flags();
-    print_error(&format!(
-        "warning: the target {to} is a new configuration, although {paired} exists. To promote to \
-         that one, run (with any --note or --rollout): {}",
+    bail!(
+        "{to} would be created beside {paired}, the counterpart of {from}. Nothing was changed. To \
+         create it, name it as the target. To promote to the counterpart, run (with any --note or \
+         --rollout): {}",
         ctx.command(&format!("config promote {source} {target}{flags}{dry_run}"))
-    ));
+    )
 }
 
 /// Writes the result of a promotion. It is based on the server's target, so it lacks any other

@@ -69,9 +69,9 @@ pub(in crate::cli) struct SourceTargetArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(after_help = "Choose the keys with --key or --all. Without either, the command warns, \
-    and promotes the added keys that are not secret. Asks for \
-    confirmation if standard input is a terminal. To promote a gray release, use `config gray promote`.")]
+#[command(after_help = "Choose the keys with --key or --all. Without either, the command lists \
+    the keys that differ, and fails. Asks for confirmation \
+    if standard input is a terminal. To promote a gray release, use `config gray promote`.")]
 pub(crate) struct PromoteKeysArgs {
     #[command(flatten)]
     pub(in crate::cli) common: SourceTargetArgs,
@@ -112,11 +112,15 @@ impl PromoteKeysArgs {
         keys.chain(excluded).chain(switches).collect()
     }
 
+    pub(super) const fn has_selection(&self) -> bool {
+        self.all || !self.keys.is_empty()
+    }
+
     pub(super) fn selection(&self) -> KeySelection {
         let keys: Vec<_> =
             self.keys.iter().cloned().chain(self.all.then(|| "*".to_owned())).collect();
         KeySelection {
-            keys: (!keys.is_empty()).then_some(keys),
+            keys: Some(keys),
             exclude: self.exclude.clone(),
             include_secrets: self.include_secrets,
             prune: self.prune,

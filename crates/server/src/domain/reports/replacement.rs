@@ -12,6 +12,7 @@ use quorate_core::model::config::ConfigEntry;
 use quorate_core::store::State;
 
 use self::cursor::PlanCursor;
+use self::occurrences::KeptText;
 use self::plan::ReplacementPlan;
 use crate::auth::{Action, Caller, Denied, Read, ResourceKind, ResourcePath};
 use crate::document::format::DocumentFormat;
@@ -214,17 +215,23 @@ impl ReplacementPage<'_> {
     }
 
     fn add_skipped(&mut self, key: &GroupKey, version: &ContentVersion, subject: &str) {
-        if let Some(text) = self.request.describe_text_in(key, version) {
+        if let Some((text, kept)) = self.request.describe_text_in(key, version) {
             self.auditor.record(self.state, key);
-            self.add_unchanged(key, &format!("{subject} keeps {text}"));
+            self.add_unchanged(key, &format!("{subject} keeps {text}"), kept);
         }
     }
 
-    fn add_unchanged(&mut self, key: &GroupKey, text: &str) {
+    fn add_unchanged(&mut self, key: &GroupKey, text: &str, kept: KeptText) {
         let message = format!("{}: {text}", key.parts().join("/"));
-        if self.plan.unchanged.last() != Some(&message) {
+        let ReplacementPlan { unchanged, unrelated, .. } = &mut self.plan;
+        // Masking can give several keys one name, and so one message.
+        if unchanged.last() != Some(&message) {
             self.bytes += message.len();
-            self.plan.unchanged.push(message);
+            unrelated.insert(unchanged.len());
+            unchanged.push(message);
+        }
+        if kept == KeptText::OldValue {
+            unrelated.remove(&(unchanged.len() - 1));
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::document::lookup::LookupError;
 use crate::document::profiles::ProfileKey;
 use crate::document::readers;
 use crate::document::replace::{self, OccurrenceForm, ValueOccurrence};
+use crate::document::text::slice;
 use crate::domain::config::masking::definitions::has_secret_profile;
 use crate::domain::config::masking::view::PLACEHOLDER;
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets};
@@ -26,6 +27,32 @@ use crate::domain::config::masking::{ContentVersion, NamespaceSecrets};
 struct SelectedKeys {
     whole: Option<KeyMatcher>,
     inside: Vec<KeyMatcher>,
+}
+
+/// The meaning of the old text in a place that stays unchanged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeptText {
+    OldValue,
+    /// It is a part of a longer word or number, or the request's key excludes it.
+    Unrelated,
+}
+
+impl KeptText {
+    fn of(value: &str, text: &str, form: OccurrenceForm) -> Self {
+        let is_joined = |left: &str, right: &str| {
+            left.ends_with(|it: char| it.is_ascii_alphanumeric())
+                && right.starts_with(|it: char| it.is_ascii_alphanumeric())
+        };
+        let stands_alone = |(at, _): (usize, &str)| {
+            !is_joined(slice(value, ..at), text)
+                && !is_joined(text, slice(value, at + text.len()..))
+        };
+        if form == OccurrenceForm::Encoded || value.match_indices(text).any(stands_alone) {
+            Self::OldValue
+        } else {
+            Self::Unrelated
+        }
+    }
 }
 
 impl ValueReplacement {
@@ -38,26 +65,57 @@ impl ValueReplacement {
         }
     }
 
+    fn classify(
+        &self,
+        keys: &SelectedKeys,
+        flat: &FlatContent<'_>,
+        occurrence: &ValueOccurrence,
+    ) -> KeptText {
+        let covers = |it: &KeyMatcher| it.covers(&occurrence.key);
+        let is_selected = keys.whole.as_ref().is_none_or(covers) || keys.inside.iter().any(covers);
+        match flat.values.get(occurrence.index).filter(|_| is_selected) {
+            Some(value) => KeptText::of(&value.scalar.value, &self.old, occurrence.form),
+            None => KeptText::Unrelated,
+        }
+    }
+
     /// Returns the words for the old text if a value of the content has it. Content without keys is
     /// one value.
     pub(super) fn describe_text_in(
         &self,
         key: &GroupKey,
         version: &ContentVersion,
-    ) -> Option<&'static str> {
+    ) -> Option<(&'static str, KeptText)> {
         let format = DocumentFormat::of(key.data_id(), version.content_type);
-        let found = readers::tree(format, &version.content)
-            .and_then(|tree| replace::find(&FlatContent::new(&tree)?, &self.old));
-        let forms: Vec<_> = if let Ok(found) = found {
-            found.iter().map(|it| it.form).collect()
+        let found = readers::tree(format, &version.content).and_then(|tree| {
+            let flat = FlatContent::new(&tree)?;
+            let found = replace::find(&flat, &self.old)?;
+            if found.is_empty() {
+                return Ok(Vec::new());
+            }
+            let keys = self.selected_keys(&flat);
+            Ok(found.iter().map(|it| (it.form, self.classify(&keys, &flat, it))).collect())
+        });
+        let places: Vec<(OccurrenceForm, KeptText)> = if let Ok(found) = found {
+            found
         } else {
             let text = String::from_utf8_lossy(&version.content);
-            OccurrenceForm::find(&text, &self.old).into_iter().collect()
+            let form = OccurrenceForm::find(&text, &self.old)?;
+            // A file that cannot be parsed may have the requested key.
+            let is_selected = self.key.is_none() || format.is_some_and(DocumentFormat::has_keys);
+            let kept = if is_selected {
+                KeptText::of(&text, &self.old, form)
+            } else {
+                KeptText::Unrelated
+            };
+            vec![(form, kept)]
         };
-        if forms.contains(&OccurrenceForm::Encoded) {
-            return Some("the old text in an encoded form");
+        let has_old_value = places.iter().any(|(_, kept)| *kept == KeptText::OldValue);
+        let kept = if has_old_value { KeptText::OldValue } else { KeptText::Unrelated };
+        if places.iter().any(|(form, _)| *form == OccurrenceForm::Encoded) {
+            return Some(("the old text in an encoded form", kept));
         }
-        (!forms.is_empty()).then_some("the old text")
+        (!places.is_empty()).then_some(("the old text", kept))
     }
 
     /// Returns why an occurrence is not replaced, or `None` if it is. `name` is its key as shown.
@@ -112,7 +170,8 @@ impl ReplacementPage<'_> {
         let mut indexes = BTreeSet::new();
         for (it, name) in found.iter().zip(self.names(key, version, &flat, &found)) {
             if let Some(reason) = self.request.reason_to_keep(&selected, it, &name) {
-                self.add_unchanged(key, &format!("{name} {reason}"));
+                let kept = self.request.classify(&selected, &flat, it);
+                self.add_unchanged(key, &format!("{name} {reason}"), kept);
                 continue;
             }
             let is_inside = it.form != OccurrenceForm::Whole;

@@ -13,6 +13,11 @@ pub struct ReplacementPlan {
     pub configs: Vec<ReplacedConfig>,
     /// Messages about the places that have the text and are not changed.
     pub unchanged: Vec<String>,
+    /// The positions, from 0, of the messages in unchanged that are no reason to stop: the text is
+    /// only a part of a longer word or number, or is outside the request's key. Each other message
+    /// names a place that would keep the old value.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unrelated: BTreeSet<usize>,
     /// Messages about the configs that cannot be edited. If there is one, publish nothing.
     pub obstacles: Vec<String>,
     /// Number of YAML, properties, JSON and TOML configs that could not be parsed.

@@ -41,8 +41,12 @@ impl ReplaceArgs {
             new,
         };
         let found = plan::fetch(ctx, &request).await?;
-        plan::warn(&request, &found);
-        check(namespace, &found)?;
+        let editable = check(namespace, &found);
+        plan::warn(&request, &found, editable.is_ok() && !self.force);
+        editable?;
+        if !self.force {
+            check_leftovers(&found)?;
+        }
         let changes = changes(ctx, namespace, &found.configs).await?;
         let rows = plan::rows(ctx, namespace, &found.configs).await?;
         let asks = Question::is_asked(self.yes, self.dry_run);
@@ -158,16 +162,31 @@ fn check(namespace: &str, found: &ReplacementPlan) -> Result<()> {
     Ok(())
 }
 
+/// Fails if a place would keep the old value, which breaks an application once that value is retired.
+fn check_leftovers(found: &ReplacementPlan) -> Result<()> {
+    let places = plan::leftovers(found);
+    ensure!(
+        places.is_empty(),
+        "the old value would stay in {}:\n  {}\nNothing was changed. Include them with --inside, \
+         edit them first, or pass --force to leave them unchanged",
+        pluralize(places.len(), "place"),
+        places.join("\n  ")
+    );
+    Ok(())
+}
+
 /// Returns the compare-and-set publishes, which keep each configuration's metadata.
 async fn changes(
     ctx: &CommandContext,
     namespace: &str,
     configs: &[ReplacedConfig],
 ) -> Result<Vec<ConfigChange>> {
+    let name = |it: &ReplacedConfig| ResourceName::new(namespace, &it.group, &it.data_id);
+    let names: Vec<_> = configs.iter().map(name).collect();
+    let mut stored = ctx.read_latest(&names).await?;
     let mut changes = Vec::with_capacity(configs.len());
-    for config in configs {
-        let name = ResourceName::new(namespace, &config.group, &config.data_id);
-        let current = ctx.fetch_latest(&name).await?;
+    for (name, config) in names.into_iter().zip(configs) {
+        let current = stored.remove(&name).unwrap_or_default();
         ensure!(current.md5().as_ref() == Some(&config.md5), "{name} has {OUTDATED}");
         let change = publish(&name, &config.content, &FileMetadata::default(), &current);
         let before = current.content().unwrap_or_default();

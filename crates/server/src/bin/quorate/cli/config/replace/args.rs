@@ -30,7 +30,7 @@ pub(in crate::cli) struct ReplaceArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "new")]
     new_file: Option<PathBuf>,
     /// Replace whole values only in this key or below it, such as db.password, or db.password@prod
-    /// for a Spring profile
+    /// for a Spring profile. Other keys may then keep the old value
     #[arg(long, value_name = "PATH")]
     pub(super) key: Option<String>,
     /// Also replace the text within the value of this key, such as a JDBC URL (repeatable). The new
@@ -40,6 +40,10 @@ pub(in crate::cli) struct ReplaceArgs {
     /// Replace the value even in keys with different names
     #[arg(long)]
     pub(super) all: bool,
+    /// Publish even if the old value stays in other places, or a new content has a mistake such as a
+    /// syntax error. Each of them becomes a warning
+    #[arg(long)]
+    pub(super) force: bool,
     #[command(flatten)]
     pub(super) rollout: RolloutFlags,
     /// Show the plan without publishing

@@ -33,6 +33,8 @@ pub(super) async fn fetch(
         );
         let page: ReplacementPlan = ctx.server.post_json(&path, request).await?;
         plan.configs.extend(page.configs);
+        let offset = plan.unchanged.len();
+        plan.unrelated.extend(page.unrelated.iter().map(|at| at.saturating_add(offset)));
         plan.unchanged.extend(page.unchanged);
         plan.obstacles.extend(page.obstacles);
         plan.unparsed += page.unparsed;
@@ -51,10 +53,19 @@ pub(super) async fn fetch(
     }
 }
 
-/// Prints what the plan leaves out.
-pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan) {
-    for message in &plan.unchanged {
-        print_error(&format!("warning: not changed: {}", message.replace('\n', "\\n")));
+/// Returns one line for each place that would keep the old value.
+pub(super) fn leftovers(plan: &ReplacementPlan) -> Vec<String> {
+    let places = plan.unchanged.iter().enumerate().filter(|(at, _)| !plan.unrelated.contains(at));
+    places.map(|(_, message)| message.replace('\n', "\\n")).collect()
+}
+
+/// Prints what the plan leaves out. It omits the [`leftovers`] if the command `names_leftovers` in
+/// its error.
+pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan, names_leftovers: bool) {
+    for (at, message) in plan.unchanged.iter().enumerate() {
+        if !names_leftovers || plan.unrelated.contains(&at) {
+            print_error(&format!("warning: not changed: {}", message.replace('\n', "\\n")));
+        }
     }
     for (index, key) in request.inside.iter().enumerate() {
         if !plan.used_inside.contains(&index) {

@@ -231,7 +231,7 @@ async fn list(ctx: &CommandContext, args: ConfigListArgs) -> Result<String> {
     let path = format!("/quorate/v1/configs?{}", query.concat());
     let limit = args.limit.rows;
     if let Some(period) = &args.unused {
-        return usage::unused(ctx, &path, period, limit).await;
+        return usage::unused(ctx, &path, period, args.force, limit).await;
     }
     let RowList { rows, is_truncated } = ctx.rows::<ConfigSummary>(&path, limit).await?;
     Ok(ctx.format_rows(&rows, |rows| {

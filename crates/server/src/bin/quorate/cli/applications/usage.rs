@@ -1,7 +1,7 @@
 //! Shows who uses a configuration or a service: `config readers`, `config list --unused`, the notes
 //! of `config delete`, and `service subscribers`.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::{ConfigList, ConfigName, ConfigSummary};
 use quorate::api::native_types::usage::{
     CallersReport, ConfigUseRow, MAX_CLIENT_ROWS, MAX_READERS_CONFIGS, ReadersReport,
@@ -43,6 +43,20 @@ fn warnings(observation: &Observation) -> Vec<String> {
 fn observation_lines(observation: &Observation) -> String {
     let began = format!("observation began at {}", iso8601_seconds(observation.observed_since));
     [began].into_iter().chain(warnings(observation)).map(|line| line + "\n").collect()
+}
+
+/// Returns the reason that the records do not cover a period that ends now.
+fn missing_records(observation: &Observation) -> String {
+    if observation.silent_nodes > 0 {
+        return format!("{} did not respond", pluralize(observation.silent_nodes, "node"));
+    }
+    match observation.gaps.last() {
+        Some(gap) => format!(
+            "a node crashed or was down, so they are complete only since {}",
+            iso8601_seconds(gap.to)
+        ),
+        None => format!("they began at {}", iso8601_seconds(observation.observed_since)),
+    }
 }
 
 fn reader_cells(reader: &NamedReader) -> Vec<String> {
@@ -117,11 +131,13 @@ pub(in crate::cli) async fn note_use(ctx: &CommandContext, names: &[ResourceName
     }
 }
 
-/// Lists the configurations at `path` that have no recorded use in `period`.
+/// Lists the configurations at `path` that have no recorded use in `period`. Fails if the records
+/// do not cover the period, unless `force` is set.
 pub(in crate::cli) async fn unused(
     ctx: &CommandContext,
     path: &str,
     period: &str,
+    force: bool,
     limit: usize,
 ) -> Result<String> {
     let path = format!("{path}unused={}&", encoded(period));
@@ -131,17 +147,20 @@ pub(in crate::cli) async fn unused(
         ctx.inspected_rows::<ConfigSummary>(&path, limit, None, inspect).await?;
     let weakest = pages.iter().max_by_key(|it| (!it.is_conclusive, it.observation.silent_nodes));
     let basis = weakest.context("the server's response lacks the period that it has observed")?;
+    ensure!(
+        basis.is_conclusive || force,
+        "the usage records do not cover the last {period}: {}. {}, or pass --force to also list \
+         configurations that may be new or still in use",
+        missing_records(&basis.observation),
+        if basis.observation.silent_nodes > 0 { "Try again later" } else { "Use a shorter period" }
+    );
     let verdict = if basis.is_conclusive {
         format!(
             "no client read or listened to these configurations in the last {period}; recently changed ones are left out"
         )
-    } else if basis.observation.silent_nodes > 0 {
-        "warning: the records are incomplete, so these configurations may still be in use"
-            .to_owned()
     } else {
-        format!(
-            "warning: the observation covers less than {period}, so these configurations may be new or still in use"
-        )
+        "warning: the records are incomplete, so these configurations may be new or still in use"
+            .to_owned()
     };
     let notes = format!("{}{verdict}\n", observation_lines(&basis.observation));
     if ctx.is_json {

@@ -176,6 +176,9 @@ pub(in crate::cli) struct ConfigListArgs {
     /// List only configurations without a client read or listener in this period, such as 30d
     #[arg(long, value_name = "PERIOD", value_parser = period)]
     pub(super) unused: Option<String>,
+    /// With --unused, list them even if the usage records do not cover the whole period
+    #[arg(long, requires = "unused")]
+    pub(super) force: bool,
     #[command(flatten)]
     pub(super) limit: LimitFlag,
 }

@@ -1,6 +1,6 @@
 //! The guide's example policy, and what the CLI tells authors and reviewers under a policy.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::caller::{Caller, GROUP, assert_error, ok};
 use crate::auth::fixture::AuthCluster;
@@ -153,17 +153,4 @@ async fn request_in_freeze_says_that_it_waits() {
     }
     run(&admin, "namespace freeze dev --for 30d", 0).await;
     assert_contains(&run(&author, &dry_run, 0).await, "and expires at 2");
-}
-
-#[tokio::test]
-async fn unfreeze_warns_that_weekly_freeze_is_deleted() {
-    // One of the two periods is always in effect.
-    let weekly = |period| json!({"weekly": period, "utcOffset": "+00:00"});
-    let freezes: Value = ["Mon 00:00-Fri 00:00", "Thu 00:00-Tue 00:00"].map(weekly).into();
-    let policy = json!({"rules": [{"freeze": true}], "freezes": freezes});
-    let Team { admin, auth: _auth, .. } = Team::start(&policy.to_string()).await;
-    let unfreeze = "namespace unfreeze dev";
-    assert_contains(&run(&admin, unfreeze, 0).await, "for all later weeks too");
-    run(&admin, "namespace freeze dev --for 1h", 0).await;
-    assert!(!run(&admin, unfreeze, 0).await.contains("weekly"));
 }

@@ -23,7 +23,7 @@ use crate::harness::{
 const SERVER: &str = "server";
 
 /// The commands of this CLI that need a route that the last release lacks.
-const NEEDS_NEW_ROUTE: [&str; 1] = ["service update"];
+const NEEDS_NEW_ROUTE: [&str; 2] = ["namespace unfreeze", "service update"];
 
 /// The paths of the programs that run the steps.
 #[derive(Clone)]

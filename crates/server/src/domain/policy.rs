@@ -7,11 +7,13 @@
 //! - [`applicable`]: the part of a policy that concerns one caller.
 //! - [`enforce`]: the check that every config write passes.
 //! - [`freeze_end`]: the check of a new version of a policy.
+//! - [`ended_periods`]: the periods of weekly freezes that were ended early.
 //! - [`emergency`]: the audited bypass.
 
 pub(crate) mod applicable;
 pub(crate) mod document;
 pub(crate) mod emergency;
+pub mod ended_periods;
 pub(crate) mod enforce;
 pub mod fields;
 pub(crate) mod freeze;

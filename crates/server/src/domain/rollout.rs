@@ -15,6 +15,7 @@
 //! - [`client_addresses`], [`address_phrase`]: the addresses that a masked reader does not see.
 //! - [`origin`]: the rollout that made a change in the history.
 //! - [`undo`]: the rollout whose revert can stand in for a rollback.
+//! - [`unfreeze`]: the early end of a freeze, which may need approval.
 //! - [`recovery`], [`redelivery`]: the clients after a rollback, and a second delivery to them.
 //! - [`status`]: gate results, metrics and the alarm.
 
@@ -48,6 +49,7 @@ pub(crate) mod storage;
 #[cfg(test)]
 mod tests;
 pub(crate) mod undo;
+pub(crate) mod unfreeze;
 mod unstaged;
 mod update;
 mod warnings;

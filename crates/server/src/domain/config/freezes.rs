@@ -20,7 +20,9 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::is_conflict;
+use crate::domain::policy::ended_periods;
 use crate::domain::policy::fields::parse_json;
+use crate::domain::policy::freeze::FreezeWindow;
 use crate::domain::policy::parser::parse_freeze;
 use crate::domain::policy::stored::NamespacePolicy;
 
@@ -28,6 +30,7 @@ use crate::domain::policy::stored::NamespacePolicy;
 #[derive(Debug, Clone)]
 pub(crate) struct NewFreeze {
     json: Value,
+    window: FreezeWindow,
     reason: String,
 }
 
@@ -41,7 +44,7 @@ impl NewFreeze {
         if freeze.window.is_over(now_ms) {
             return Err(InvalidPolicy::new("until", "must be in the future"));
         }
-        Ok(Self { json, reason: freeze.reason })
+        Ok(Self { json, window: freeze.window, reason: freeze.reason })
     }
 }
 
@@ -55,7 +58,8 @@ pub(crate) struct AddedFreeze {
     pub(crate) exemptions: Vec<String>,
 }
 
-/// Adds a freeze to the policy at `policy_key`, and drops the freezes that are over.
+/// Adds a freeze to the policy at `policy_key`, and drops the freezes that are over. A weekly
+/// freeze applies at once, even if its current period was ended.
 ///
 /// # Errors
 /// [`OperationError::Policy`] if the policy is invalid or no rule allows freezes, and the errors of
@@ -82,7 +86,7 @@ pub(crate) async fn add(
         };
         check(node, &request).await?;
         let revision = current.as_ref().map(ConfigEntry::modify_revision);
-        let transaction = Transaction {
+        let mut transaction = Transaction {
             expected: vec![ExpectedRevision { key: key.clone(), revision }],
             changes: vec![ChangeItem::Publish(request.into_publish())],
             kv: vec![ring::append(NewEvent {
@@ -94,6 +98,10 @@ pub(crate) async fn add(
             })],
             ..Transaction::default()
         };
+        if let Some(period) = freeze.window.period_at(node.date().0) {
+            let write = node.store().with_state(|it| ended_periods::remove(it, namespace, period));
+            transaction.kv.extend(write);
+        }
         let command = Command::Transaction(Box::new(transaction));
         let failure =
             match propose_config_write(node, Subject::Config(key.clone()), command, deadline).await

@@ -8,11 +8,12 @@ use quorate_core::codec::encode_command;
 use quorate_core::command::{
     ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
 };
+use quorate_core::model::kv::{KvOp, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
-use crate::domain::events::ring::{self, NewEvent};
+use crate::domain::events::ring;
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
     WriteMode, is_conflict, predict_reply, propose_in_turn, reply_to_result,
@@ -87,18 +88,12 @@ pub(crate) async fn rehearse(
         .await
 }
 
-fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> NewEvent {
-    let source = changes.first().map(|item| match item {
+fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> Option<KvOp> {
+    let author = match changes.first()? {
         ChangeItem::Publish(publish) => &publish.source,
         ChangeItem::Remove(remove) => &remove.source,
-    });
-    NewEvent {
-        kind: freeze_end::EVENT.to_owned(),
-        actor: source.map(|it| it.user.clone()).unwrap_or_default(),
-        namespace,
-        reason: source.map(|it| it.note.clone()).filter(|note| !note.is_empty()),
-        ..NewEvent::default()
-    }
+    };
+    Some(ring::append(freeze_end::event(namespace, author)))
 }
 
 /// Decides with the current policies, and writes a transaction that expects them. Decides again if
@@ -120,9 +115,9 @@ async fn write_transaction(
         let mut transaction = Transaction { policies, ..to_transaction(command) };
         transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
         // A revision has only one event, and an emergency must not lose its own.
-        if let Some(namespace) = unfrozen.filter(|_| emergency.is_none()) {
-            let event = unfrozen_event(namespace, &transaction.changes);
-            transaction.kv.push(ring::append(event));
+        let has_event = transaction.kv.iter().any(|write| write.key.table == Table::Event);
+        if let Some(namespace) = unfrozen.filter(|_| !has_event) {
+            transaction.kv.extend(unfrozen_event(namespace, &transaction.changes));
         }
         let transaction = Command::Transaction(Box::new(transaction));
         let reply = match mode {

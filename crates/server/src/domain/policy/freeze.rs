@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use chrono::Weekday;
 
+use super::ended_periods::FreezePeriod;
 use crate::domain::operation::policy_violation::ActiveFreeze;
 
 const MINUTE_MS: u64 = 60_000;
@@ -55,6 +56,18 @@ impl FreezeWindow {
         }
     }
 
+    /// Returns the period of a weekly window that covers `now_ms`.
+    pub(crate) fn period_at(self, now_ms: u64) -> Option<FreezePeriod> {
+        let Self::Weekly { length_ms, .. } = self else { return None };
+        let until = self.end_after(now_ms)?;
+        Some(FreezePeriod { from: until.saturating_sub(length_ms), until })
+    }
+
+    /// Returns whether this is a weekly window whose period at `now_ms` is one of `ended`.
+    pub(super) fn is_ended(self, ended: &[FreezePeriod], now_ms: u64) -> bool {
+        self.period_at(now_ms).is_some_and(|period| ended.contains(&period))
+    }
+
     /// Returns the rest of a dated window, or of a weekly window that is in effect.
     pub(super) fn remaining(self, now_ms: u64) -> Option<Range<u64>> {
         let start = match self {
@@ -75,10 +88,16 @@ impl FreezeWindow {
     }
 }
 
-/// Returns the freeze in effect at `now_ms`. Its end includes overlapping and adjoining freezes.
-pub(crate) fn active(freezes: &[Freeze], now_ms: u64) -> Option<ActiveFreeze> {
-    let longest_at = |time_ms| {
-        let covering = freezes.iter().filter_map(|it| Some((it.window.end_after(time_ms)?, it)));
+/// Returns the freeze in effect at `now_ms`, apart from the `ended` periods. Its end includes
+/// overlapping and adjoining freezes.
+pub(crate) fn active(
+    freezes: &[Freeze],
+    ended: &[FreezePeriod],
+    now_ms: u64,
+) -> Option<ActiveFreeze> {
+    let longest_at = |time_ms: u64| {
+        let in_force = freezes.iter().filter(|it| !it.window.is_ended(ended, time_ms));
+        let covering = in_force.filter_map(|it| Some((it.window.end_after(time_ms)?, it)));
         covering.max_by_key(|(end, _)| *end)
     };
     let (first_end, freeze) = longest_at(now_ms)?;
@@ -132,7 +151,7 @@ mod tests {
     }
 
     fn until(freezes: &[Freeze], now: &str) -> Option<u64> {
-        active(freezes, ms(now)).map(|it| it.until_ms)
+        active(freezes, &[], ms(now)).map(|it| it.until_ms)
     }
 
     /// 5 February 2027 is a Friday.
@@ -163,11 +182,30 @@ mod tests {
         let holiday =
             Freeze { window: FreezeWindow::Dated { from_ms, until_ms }, reason: "x".to_owned() };
         let freezes = [holiday, weekly("Fri 18:00-Mon 08:00", "+00:00")];
-        let found = active(&freezes, ms("2027-02-06T00:00:00Z")).unwrap();
+        let found = active(&freezes, &[], ms("2027-02-06T00:00:00Z")).unwrap();
         assert_eq!((&*found.reason, found.until_ms), ("Fri 18:00-Mon 08:00", until_ms));
-        assert_eq!(active(&freezes, until_ms), None);
+        assert_eq!(active(&freezes, &[], until_ms), None);
         let always = ["Mon 00:00-Thu 00:00", "Thu 00:00-Mon 00:00"].map(|it| weekly(it, "+00:00"));
         assert!(until(&always, "2027-02-06T00:00:00Z") > Some(ms("2028-02-06T00:00:00Z")));
+    }
+
+    #[test]
+    fn ended_period_exempts_only_its_own_week_and_window() {
+        let weekend = weekly("Fri 18:00-Mon 08:00", "+00:00");
+        let ended = [weekend.window.period_at(ms("2027-02-05T20:00:00Z")).unwrap()];
+        let freezes = [weekend, weekly("Sun 02:00-Sun 04:00", "+00:00")];
+        for (now, expected) in [
+            ("05T20:00", None),
+            ("07T03:00", Some("07T04:00")),
+            ("08T07:59", None),
+            ("12T18:00", Some("15T08:00")),
+        ] {
+            let time = |text: &str| ms(&format!("2027-02-{text}:00Z"));
+            let found = active(&freezes, &ended, time(now)).map(|it| it.until_ms);
+            assert_eq!(found, expected.map(time), "{now}");
+        }
+        let extended = [weekly("Fri 18:00-Mon 09:00", "+00:00")];
+        assert!(active(&extended, &ended, ms("2027-02-06T00:00:00Z")).is_some());
     }
 
     #[test]

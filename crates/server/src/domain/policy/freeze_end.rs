@@ -1,6 +1,7 @@
 //! Detects a change to a policy that ends a freeze early. Such a change must be explicit, because
 //! publishing an older copy of the policy would otherwise end a freeze unnoticed.
 
+use quorate_core::command::WriteSource;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
@@ -9,11 +10,23 @@ use super::document::PolicyDocument;
 use super::freeze::{self, Freeze};
 use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
+use crate::domain::events::ring::NewEvent;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The type of the event for a freeze that was ended early.
 pub(crate) const EVENT: &str = "policy.unfrozen";
+
+/// Returns the event for a freeze that `author` has ended without a rollout.
+pub(crate) fn event(namespace: String, author: &WriteSource) -> NewEvent {
+    NewEvent {
+        kind: EVENT.to_owned(),
+        actor: author.user.clone(),
+        namespace,
+        reason: Some(author.note.clone()).filter(|note| !note.is_empty()),
+        ..NewEvent::default()
+    }
+}
 
 /// Returns whether replacing a namespace's policy with `next`, or deleting it, ends a freeze.
 ///
@@ -50,10 +63,12 @@ fn ended_until(state: &State, namespace: &str, next: Option<&[u8]>, now_ms: u64)
     let current = policy.document().ok().filter(|it| it.has_freezable_rule())?;
     // Validation rejects an invalid policy.
     let next = next.map_or_else(|| Ok(PolicyDocument::default()), parse_stored).ok()?;
+    let ended = policy.ended_periods();
     let shortened = |freeze: &Freeze| {
-        let period = freeze.window.remaining(now_ms)?;
+        let period =
+            freeze.window.remaining(now_ms).filter(|_| !freeze.window.is_ended(ended, now_ms))?;
         let is_kept = next.has_freezable_rule()
-            && freeze::active(&next.freezes, period.start)
+            && freeze::active(&next.freezes, ended, period.start)
                 .is_some_and(|it| it.until_ms >= period.end);
         (!is_kept).then_some(period.end)
     };

@@ -13,6 +13,7 @@ use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 
 use super::document::PolicyDocument;
+use super::ended_periods::{self, FreezePeriod};
 use super::freeze;
 use super::parser::{built_in_strategies, parse_stored};
 use crate::domain::operation::config_kind::ConfigKind;
@@ -65,6 +66,7 @@ pub(crate) struct NamespacePolicy {
     namespace: String,
     revision: Option<Revision>,
     parsed: ParsedPolicy,
+    ended_periods: Vec<FreezePeriod>,
 }
 
 /// The protection of one config.
@@ -93,14 +95,17 @@ pub(crate) struct Requirements {
 impl NamespacePolicy {
     /// Returns a namespace's policy. Without one, the result requires nothing.
     pub(crate) fn load(state: &State, namespace: &str) -> Self {
-        Self::from_entry(namespace, state.policy(namespace))
+        let ended_periods = ended_periods::load(state, namespace);
+        Self { ended_periods, ..Self::from_entry(namespace, state.policy(namespace)) }
     }
 
     /// Like [`Self::load`], for the state that this node has applied.
     pub(crate) fn current(node: &Node, namespace: &str) -> Self {
         // Copy the entry, so that the policy is not parsed under the store's lock.
-        let entry = node.store().with_state(|state| state.policy(namespace).cloned());
-        Self::from_entry(namespace, entry.as_ref())
+        let (entry, ended_periods) = node.store().with_state(|state| {
+            (state.policy(namespace).cloned(), ended_periods::load(state, namespace))
+        });
+        Self { ended_periods, ..Self::from_entry(namespace, entry.as_ref()) }
     }
 
     /// Like [`Self::load`], for the state that a query reads.
@@ -108,12 +113,13 @@ impl NamespacePolicy {
         Self::load(&snapshot.state, namespace)
     }
 
-    /// Like [`Self::load`], for the policy's config.
+    /// Like [`Self::load`], for the policy's config alone, without the ended periods.
     pub(crate) fn from_entry(namespace: &str, entry: Option<&ConfigEntry>) -> Self {
         Self {
             namespace: namespace.to_owned(),
             revision: entry.map(ConfigEntry::modify_revision),
             parsed: entry.map_or_else(|| Arc::clone(&EMPTY), |it| parse_cached(namespace, it)),
+            ended_periods: Vec::new(),
         }
     }
 
@@ -121,7 +127,27 @@ impl NamespacePolicy {
     /// no revision.
     pub(crate) fn draft(namespace: &str, content: Option<&[u8]>) -> Self {
         let parsed = content.map_or_else(|| Arc::clone(&EMPTY), |it| Arc::new(parse_stored(it)));
-        Self { namespace: namespace.to_owned(), revision: None, parsed }
+        Self { namespace: namespace.to_owned(), revision: None, parsed, ended_periods: Vec::new() }
+    }
+
+    /// Returns the policy with these periods of its weekly freezes ended too.
+    pub(crate) fn ending(mut self, periods: &[FreezePeriod]) -> Self {
+        self.ended_periods.extend_from_slice(periods);
+        self
+    }
+
+    /// Returns the periods of weekly freezes that were ended early. Some may be over.
+    pub(crate) fn ended_periods(&self) -> &[FreezePeriod] {
+        &self.ended_periods
+    }
+
+    /// Returns the periods that would be in effect at `now_ms`, had they not been ended.
+    pub(crate) fn ended_periods_at(&self, now_ms: u64) -> Vec<FreezePeriod> {
+        let freezes = self.document().map(|it| it.freezes.as_slice()).unwrap_or_default();
+        let is_current = |period: &FreezePeriod| {
+            freezes.iter().any(|it| it.window.period_at(now_ms) == Some(*period))
+        };
+        self.ended_periods.iter().copied().filter(is_current).collect()
     }
 
     /// Returns the revision of the policy's config, or `None` if the namespace has no policy.
@@ -224,7 +250,7 @@ impl NamespacePolicy {
     /// Returns the freeze that is in effect at `now_ms` for the rules that allow freezes.
     pub(crate) fn active_freeze(&self, now_ms: u64) -> Option<ActiveFreeze> {
         let document = self.document().ok().filter(|it| it.has_freezable_rule())?;
-        freeze::active(&document.freezes, now_ms)
+        freeze::active(&document.freezes, &self.ended_periods, now_ms)
     }
 
     /// Returns the number of approvals needed to replace the policy with `content`. Adding a freeze
@@ -280,8 +306,7 @@ mod tests {
     const FROZEN_MS: u64 = 1500;
 
     fn policy(content: &str) -> NamespacePolicy {
-        let parsed = Arc::new(parse_stored(content.as_bytes()));
-        NamespacePolicy { namespace: "public".to_owned(), revision: Some(Revision(1)), parsed }
+        NamespacePolicy::draft("public", Some(content.as_bytes()))
     }
 
     fn key(name: &str) -> GroupKey {

@@ -13,7 +13,9 @@ use super::progress::{PauseReason, RolloutState};
 use super::record::Rollout;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::Caller;
+use crate::codec::date::iso8601;
 use crate::domain::events::retention::namespace_of;
+use crate::domain::policy::ended_periods::FreezePeriod;
 use crate::domain::policy::stored::NamespacePolicy;
 
 /// The pending rollouts that a withdrawal of access would affect.
@@ -68,23 +70,49 @@ pub(crate) fn by_access_change(before: &State, after: &State, caller: &Caller) -
 /// Returns the warnings for the reviewers of a pending rollout, if it changes the policy.
 pub(crate) fn by_rollout(node: &Node, caller: &Caller, id: u64) -> Vec<String> {
     let state = node.store().snapshot();
-    let changes_policy =
-        StoredRollout::find(&state, id).is_some_and(|StoredRollout { rollout, .. }| {
-            rollout.progress.state == RolloutState::Pending
-                && rollout.keys().iter().any(is_policy_key)
-        });
-    let items = changes_policy.then(|| storage::contents(&state, id)).flatten();
-    by_changes(node, caller, &items.unwrap_or_default())
+    let stored = StoredRollout::find(&state, id).filter(|StoredRollout { rollout, .. }| {
+        rollout.progress.state == RolloutState::Pending && rollout.keys().iter().any(is_policy_key)
+    });
+    let Some(StoredRollout { rollout, .. }) = stored else { return Vec::new() };
+    by_pending(node, caller, &rollout, &storage::contents(&state, id).unwrap_or_default())
+}
+
+/// Like [`by_rollout`], for a rollout with these changes. Its diff does not show the periods that
+/// it ends, so a warning names them.
+pub(super) fn by_pending(
+    node: &Node,
+    caller: &Caller,
+    rollout: &Rollout,
+    items: &[ChangeItem],
+) -> Vec<String> {
+    let periods = rollout.ended_periods.iter().map(|period| {
+        format!(
+            "this rollout ends the period of a weekly freeze that lasts until {}; later weeks stay \
+             frozen",
+            iso8601(period.until)
+        )
+    });
+    periods.chain(by_unfreeze(node, caller, items, &rollout.ended_periods)).collect()
 }
 
 /// Returns the warnings of [`by_policy_change`] for each policy among a write's changes.
 pub(crate) fn by_changes(node: &Node, caller: &Caller, items: &[ChangeItem]) -> Vec<String> {
+    by_unfreeze(node, caller, items, &[])
+}
+
+/// Like [`by_changes`], for a write that also ends these periods of weekly freezes.
+pub(super) fn by_unfreeze(
+    node: &Node,
+    caller: &Caller,
+    items: &[ChangeItem],
+    periods: &[FreezePeriod],
+) -> Vec<String> {
     let warnings = |item: &ChangeItem| {
         let next = match item {
             ChangeItem::Publish(publish) => Some(&*publish.content),
             ChangeItem::Remove(_) => None,
         };
-        by_policy_change(node, caller, item.key().namespace(), next)
+        compare_policies(node, caller, item.key().namespace(), next, periods)
     };
     items.iter().filter(|item| is_policy_key(item.key())).flat_map(warnings).collect()
 }
@@ -97,13 +125,21 @@ pub(crate) fn by_policy_change(
     namespace: &str,
     next: Option<&[u8]>,
 ) -> Vec<String> {
+    compare_policies(node, caller, namespace, next, &[])
+}
+
+fn compare_policies(
+    node: &Node,
+    caller: &Caller,
+    namespace: &str,
+    next: Option<&[u8]>,
+    periods: &[FreezePeriod],
+) -> Vec<String> {
     let state = node.store().snapshot();
-    let change = PolicyChange {
-        state: &state,
-        before: NamespacePolicy::load(&state, namespace),
-        after: NamespacePolicy::draft(namespace, next),
-        now_ms: node.date().0,
-    };
+    let before = NamespacePolicy::load(&state, namespace);
+    let after =
+        NamespacePolicy::draft(namespace, next).ending(before.ended_periods()).ending(periods);
+    let change = PolicyChange { state: &state, before, after, now_ms: node.date().0 };
     // Validation rejects an invalid policy.
     if change.after.document().is_err() {
         return Vec::new();

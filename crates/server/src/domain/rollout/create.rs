@@ -30,6 +30,7 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::kv;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::{check_quota, compare_and_set, reply_to_result};
+use crate::domain::policy::ended_periods::FreezePeriod;
 use crate::domain::policy::freeze_end;
 use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::policy::strategy::{STANDARD, Strategy};
@@ -104,6 +105,17 @@ pub(crate) async fn create(
     request: NewRollout,
     deadline: Instant,
 ) -> Result<Created, RolloutError> {
+    create_ending(node, caller, request, &[], deadline).await
+}
+
+/// Like [`create`], for a change of the policy that also ends these periods of its weekly freezes.
+pub(super) async fn create_ending(
+    node: &Node,
+    caller: &Caller,
+    request: NewRollout,
+    periods: &[FreezePeriod],
+    deadline: Instant,
+) -> Result<Created, RolloutError> {
     // The base revisions must include every write that was acknowledged before this request.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     let started = Instant::now();
@@ -124,6 +136,7 @@ pub(crate) async fn create(
         warnings::rolled_back_before(node, caller, &items, digest(&items)).await;
     let decide = |state: &State| -> Result<_, RolloutError> {
         let mut rollout = Rollout { rolled_back_before, ..draft(node, state, &request, &items)? };
+        rollout.ended_periods = periods.to_vec();
         if let Some(earlier) = find_earlier(state, &rollout)? {
             return Ok((None, (earlier, false)));
         }
@@ -144,7 +157,8 @@ pub(crate) async fn create(
         };
         apply_policy(state, &mut rollout, &request)?;
         check_freeze(state, &rollout)?;
-        rollout.ends_freeze = check_policy_change(state, &rollout, &items, request.ends_freeze)?;
+        rollout.ends_freeze = check_policy_change(state, &rollout, &items, request.ends_freeze)?
+            || !periods.is_empty();
         admission::check(node, state, &rollout.namespace, &items, contents.len())?;
         // The steps of a rollout are exempt from the data quota, so check its result now.
         check_quota(node, Subject::Changes(items.len()), &Command::Changes(items.clone()))?;

@@ -112,6 +112,7 @@ pub(super) fn find_same(
         // A match confirms a guess of the content, so it needs permission to read that content.
         if keys.iter().all(|key| caller.can(key, Action::Read))
             && other.strategy == new.strategy
+            && other.ended_periods == new.ended_periods
             && start(&other) == start(new)
             && has_changes(state, &other, &requested)
         {

@@ -18,7 +18,7 @@ use super::storage::{self, RolloutPhase, StoredRollout};
 use super::{access, unstaged};
 use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::kv;
-use crate::domain::policy::freeze_end;
+use crate::domain::policy::{ended_periods, freeze_end};
 
 /// Maximum length of a rollout's timeline. The oldest entries after the first are dropped.
 const MAX_TIMELINE_ENTRIES: usize = 100;
@@ -306,6 +306,10 @@ impl<'a> RolloutUpdate<'a> {
             self.settle_approvals(state);
         }
         transaction.kv = self.record_writes();
+        if publishes {
+            let Rollout { namespace, ended_periods: periods, updated, .. } = &self.after;
+            transaction.kv.extend(ended_periods::add(state, namespace, periods, *updated));
+        }
         if was_pending && (publishes || is_pending) {
             transaction.kv.extend(access::preconditions(state, &self.after));
         }

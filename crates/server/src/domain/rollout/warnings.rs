@@ -36,7 +36,7 @@ pub(super) async fn collect(
     let warnings =
         listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
     let typos = rollout.strategy.gates.iter().filter_map(mistyped_placeholder);
-    warnings.chain(typos).chain(affected::by_changes(node, caller, items)).collect()
+    warnings.chain(typos).chain(affected::by_pending(node, caller, rollout, items)).collect()
 }
 
 /// Returns the last rollout that was rolled back with one of these contents, or that was reverted and

@@ -14,10 +14,14 @@ use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness}
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, failed, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
+use crate::api::http::response::audit_subject::describe_rollout;
 use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::http::response::set_revision;
-use crate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
+use crate::api::native_types::policy::{
+    FreezeRequest, FreezeResult, StoredFreeze, UnfreezeRequest, UnfreezeResult,
+};
 use crate::api::params;
+use crate::audit::{AuditEvent, Outcome};
 use crate::codec::date::iso8601;
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::codec::time::rfc3339_ms;
@@ -26,6 +30,7 @@ use crate::domain::config::{await_consistency, read_note};
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::rollout::unfreeze::{self, Unfreeze, Unfrozen};
 use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 #[derive(Deserialize)]
@@ -129,6 +134,42 @@ pub(crate) async fn freeze(request: NativeRequest) -> NativeResult<Json<FreezeRe
     }))
 }
 
+/// Ends the freezes that are in effect, or requests approval for that.
+pub(crate) async fn end_freezes(request: NativeRequest) -> NativeResult<Json<UnfreezeResult>> {
+    let app = &request.app;
+    let caller = request.caller();
+    let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
+    let sent: UnfreezeRequest = request.json()?;
+    let key = parse_key(query.namespace(&sent.namespace), POLICY_GROUP, POLICY_DATA_ID)?;
+    let policy_key = caller.authorize(key.clone())?;
+    let reason = sent.emergency.as_deref();
+    let emergency = emergency::authorize(caller, &request.actor(), reason, std::iter::once(&key))?;
+    let author = WriteSource {
+        user: caller.author_name(None),
+        ip: request.author_address(),
+        note: read_note(sent.note.as_deref()),
+    };
+    let wanted = Unfreeze { policy_key, includes_scheduled: sent.scheduled, emergency, author };
+    let Unfrozen { ended, revision, rollout, warnings } =
+        Box::pin(unfreeze::unfreeze(&app.node, caller, &wanted, app.deadline())).await?;
+    if let Some(created) = rollout.as_ref().filter(|it| it.is_new) {
+        request.audit(AuditEvent {
+            action: "rollout create".to_owned(),
+            resource: describe_rollout(&app.node, created.rollout.id),
+            outcome: Outcome::Done,
+            ..AuditEvent::default()
+        });
+    }
+    Ok(ok(&UnfreezeResult {
+        revision: revision.0,
+        changes: 1,
+        removed: ended.removed,
+        ended_periods: ended.periods,
+        rollout: rollout.map(|it| it.rollout.id),
+        warnings,
+    }))
+}
+
 /// Converts a request to the form that a policy stores, in which a duration becomes an end.
 fn stored_freeze(request: FreezeRequest, now_ms: u64) -> Result<StoredFreeze, InvalidPolicy> {
     let FreezeRequest { from, mut until, duration_ms, weekly, utc_offset, reason, namespace: _ } =
@@ -174,6 +215,18 @@ pub(crate) mod docs {
         OperationSpec::new(Tag::Policies, "checkPolicy", "Validate a policy without publishing it")
             .body::<PolicyDraft>()
             .response(200, "The result of the validation")
+    }
+
+    pub(crate) fn end_freezes() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Policies,
+            "endFreezes",
+            "Remove the dated freezes in effect, and end the current period of weekly ones",
+        )
+        .param(Param::default_namespace())
+        .body::<UnfreezeRequest>()
+        .response(200, "The freezes have ended, or a rollout awaits approval")
+        .response(409, "No freeze is in effect, or the policy is invalid or is being changed")
     }
 
     pub(crate) fn freeze() -> OperationSpec {

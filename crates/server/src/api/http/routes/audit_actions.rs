@@ -25,6 +25,7 @@ const NATIVE: &[(&str, &str, NamedAction)] = &[
     ("PUT", "endpoints/{name}", ("endpoint set", Endpoint)),
     ("DELETE", "endpoints/{name}", ("endpoint delete", Endpoint)),
     ("POST", "freezes", ("policy freeze", Namespace)),
+    ("POST", "freezes/end", ("policy unfreeze", Namespace)),
     ("POST", "mcp/update", ("mcp update", Ai)),
     ("POST", "rollouts", ("rollout create", Rollout)),
     ("POST", "rollouts/{id}/abort", ("rollout abort", Rollout)),

@@ -88,6 +88,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     DELETE Root "/quorate/v1/endpoints/{name}" Native call!(integrations::delete_endpoint, INTEGRATION_WRITE), write(Area::Integrations);
     GET Root "/quorate/v1/events" Native call!(events::poll, STREAM), MASKED_LIST;
     POST Root "/quorate/v1/freezes" Native call!(policy::freeze, FREEZE), ADMINISTER;
+    POST Root "/quorate/v1/freezes/end" Native call!(policy::end_freezes, FREEZE), ADMINISTER;
     GET Root "/quorate/v1/gray" Native call!(gray::list, QUERY), MASKED_LIST;
     GET Root "/quorate/v1/gray/release" Native call!(gray::get, QUERY), READ;
     PUT Root "/quorate/v1/gray/release" Native call!(gray_changes::start, SYNCED_COMMAND), WRITE;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use quorate::api::native_types::config::{ConfigList, ConfigSummary};
+use quorate::api::native_types::policy::FreezeStatus;
 use quorate::codec::form::encoded;
 use quorate::domain::cluster::resource_counts::NamespaceCounts;
 use quorate::domain::operation::config_kind::ConfigKind;
@@ -34,7 +35,11 @@ impl ApiCommand for NamespaceCommand {
             }
             Self::Get { id } => {
                 let rows = with_sizes(ctx, vec![existing(ctx, &id).await?]).await;
-                Ok(ctx.format_result(&rows.first(), format_table(&rows)))
+                let status = freeze::status(ctx, id.trim()).await;
+                let text = format_table(&rows)
+                    + &status.as_ref().map(freeze::describe).unwrap_or_default();
+                let details = NamespaceDetails { namespace: rows.first(), status };
+                Ok(ctx.format_result(&details, text))
             }
             Self::Create { id, name, description } => {
                 let name = encoded(name.as_deref().unwrap_or(&id));
@@ -156,6 +161,15 @@ struct SizedNamespace {
     #[serde(flatten)]
     row: Received<NamespaceRow>,
     bytes: Option<u64>,
+}
+
+/// The result of `namespace get`.
+#[derive(Serialize)]
+struct NamespaceDetails<'a> {
+    #[serde(flatten)]
+    namespace: Option<&'a SizedNamespace>,
+    #[serde(flatten)]
+    status: Option<FreezeStatus>,
 }
 
 #[derive(Default, Deserialize)]

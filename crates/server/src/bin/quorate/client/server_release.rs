@@ -28,6 +28,7 @@ const MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/access/pre
 /// list complete. Fields of a body need no entry, because a server rejects those that it does not know.
 const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("POST", "/quorate/v1/configs/read"),
+    ApiFeature::operation("POST", "/quorate/v1/freezes/end"),
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
     ApiFeature::parameter("GET", "/quorate/v1/configs/diff", "mask"),

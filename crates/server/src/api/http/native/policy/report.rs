@@ -16,6 +16,7 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::rule_patterns::unmatched;
 use crate::domain::policy::applicable::ApplicablePolicy;
 use crate::domain::policy::document::PolicyDocument;
+use crate::domain::policy::ended_periods::FreezePeriod;
 use crate::domain::policy::freeze_end;
 use crate::domain::policy::parser::parse_new;
 use crate::domain::policy::stored::{NamespacePolicy, Protection};
@@ -36,6 +37,9 @@ pub(crate) struct PolicyReport<'a> {
     error: Option<String>,
     /// The freeze that is in effect.
     freeze: Option<FreezeReport>,
+    /// The current periods of weekly freezes that were ended early. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ended_periods: Vec<FreezePeriod>,
     /// The available strategies by name, in the form that a rollout reports.
     strategies: BTreeMap<&'a str, &'a Strategy>,
     /// Approvals that a change of the policy needs.
@@ -111,6 +115,7 @@ impl<'a> PolicyReport<'a> {
             revision: policy.revision(),
             error: policy.document().err().map(|error| error.to_string()),
             freeze: freeze(),
+            ended_periods: policy.ended_periods_at(now_ms),
             strategies: strategies.map(|(name, strategy)| (name.as_str(), strategy)).collect(),
             policy_approvals: policy.document().map_or(0, PolicyDocument::max_approvals),
             can_bypass: caller.administers(namespace),

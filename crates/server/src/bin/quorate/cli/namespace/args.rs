@@ -10,7 +10,7 @@ pub(crate) enum NamespaceCommand {
     /// List namespaces
     #[command(visible_alias = "ls")]
     List,
-    /// Show a namespace
+    /// Show a namespace, and whether it is frozen
     #[command(visible_alias = "show", alias = "describe")]
     Get {
         /// Namespace ID

@@ -1,10 +1,13 @@
-//! `quorate namespace freeze`: adds a freeze to a namespace's policy.
+//! `quorate namespace freeze`: adds a freeze to a namespace's policy. Also describes the freezes for
+//! `namespace get`.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args};
-use quorate::api::native_types::policy::{FreezeRequest, FreezeResult, StoredFreeze};
+use quorate::api::native_types::policy::{FreezeRequest, FreezeResult, FreezeStatus, StoredFreeze};
+use quorate::codec::date::iso8601;
+use quorate::codec::form::encoded;
 use quorate::settings::duration;
 
 use crate::cli::args::time_arg;
@@ -72,4 +75,24 @@ impl FreezeArgs {
         }
         Ok(ctx.format_result(&result, message))
     }
+}
+
+/// Returns the state of a namespace's freezes, or `None` if the server does not report it to the user.
+pub(super) async fn status(ctx: &CommandContext, id: &str) -> Option<FreezeStatus> {
+    ctx.server.get_json(&format!("/quorate/v1/policy?namespace={}", encoded(id))).await.ok()
+}
+
+/// Returns a line for the freeze in effect, and for each period that was ended early.
+pub(super) fn describe(status: &FreezeStatus) -> String {
+    let frozen = status.freeze.iter().map(|freeze| {
+        let separator = if freeze.reason.is_empty() { "" } else { ": " };
+        format!("frozen until {}{separator}{}\n", iso8601(freeze.until), freeze.reason)
+    });
+    let ended = status.ended_periods.iter().map(|period| {
+        format!(
+            "the period of the weekly freeze until {} was ended early; later weeks stay frozen\n",
+            iso8601(period.until)
+        )
+    });
+    escape_control_chars(&frozen.chain(ended).collect::<String>())
 }

@@ -1,28 +1,21 @@
-//! `quorate namespace unfreeze`: removes freezes from a namespace's policy.
+//! `quorate namespace unfreeze`: ends the freezes of a namespace early.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use clap::Args;
-use quorate::api::native_types::config::ChangesResult;
-use quorate::api::native_types::policy::PolicyCheckResult;
-use quorate::api::native_types::rollout::RolloutView;
-use quorate::domain::policy::fields::parse_json;
-use quorate::domain::policy::parser::parse_freeze;
-use quorate::platform::clock;
-use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
-use serde_json::{Value, json};
+use quorate::api::native_types::policy::{UnfreezeRequest, UnfreezeResult};
+use quorate::codec::date::iso8601;
+use serde_json::Value;
 
 use crate::cli::args::data::NoteFlag;
 use crate::cli::context::CommandContext;
-use crate::client::change_request::{CHANGES_PATH, ConfigChange, publish};
-use crate::client::config_metadata::FileMetadata;
-use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, parse_response};
-use crate::terminal::output::{escape_control_chars, plain_text, print_error};
+use crate::client::response::{Received, ServerError};
+use crate::terminal::output::{escape_control_chars, print_error};
 
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Removes the freezes that are in effect from QUORATE/policy.json, including weekly \
-        ones. If the policy requires approvals, the change is submitted as a rollout."
+    after_help = "Removes the dated freezes that are in effect from QUORATE/policy.json. Of a weekly \
+        freeze, only the current period ends. If the policy requires approvals, the change is \
+        submitted as a rollout."
 )]
 pub(crate) struct UnfreezeArgs {
     /// Namespace ID
@@ -37,70 +30,47 @@ pub(crate) struct UnfreezeArgs {
 impl UnfreezeArgs {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let id = &self.id;
-        let name = ResourceName::new(id, POLICY_GROUP, POLICY_DATA_ID);
-        let current = ctx.fetch_for_write(&name).await?;
-        let mut policy = parse_json(current.content().unwrap_or("{}").as_bytes())
-            .with_context(|| format!("cannot parse {name}"))?;
-        let removed = self.remove_freezes(&mut policy);
-        let advice = if self.scheduled { "" } else { "; to cancel a later one, pass --scheduled" };
-        ensure!(!removed.is_empty(), "namespace {id:?} has no freeze in effect{advice}");
-        let listed: Vec<_> = removed.iter().map(|it| format!("- {it}\n")).collect();
-        let listed = escape_control_chars(&listed.concat());
-        let content = format!("{policy:#}\n");
-        let changes =
-            [ConfigChange::from(publish(&name, &content, &FileMetadata::default(), &current))];
-        let note = self.note.text();
-        let emergency = &self.note.emergency;
-        let check = match ctx.check_policy(id, &content).await {
-            // An emergency needs only the warnings, and must not fail without them.
-            Err(_) if emergency.is_some() => PolicyCheckResult::default(),
-            check => check?,
+        let request = UnfreezeRequest {
+            namespace: id.clone(),
+            scheduled: self.scheduled,
+            note: self.note.text(),
+            emergency: self.note.emergency.clone(),
         };
-        for warning in &check.rollout_warnings {
+        let response = ctx.server.post_json("/quorate/v1/freezes/end", &request).await;
+        let result: Received<UnfreezeResult> = response.map_err(|error| explain(error, id))?;
+        for warning in &result.warnings {
             print_error(&format!("warning: {warning}"));
         }
-        for weekly in removed.iter().filter_map(|it| it.get("weekly")) {
-            print_error(&format!(
-                "warning: this deletes the weekly freeze {weekly} for all later weeks too. To restore \
-                 it, add it to policy.json after this period. If Git has policy.json, remove the \
-                 freeze there too until then, or `apply` fails or freezes the namespace again"
+        let removed: Vec<_> = result.removed.iter().map(|it| format!("- {it}\n")).collect();
+        let mut text = escape_control_chars(&removed.concat());
+        if let Some(rollout) = result.rollout {
+            if ctx.is_json {
+                let path = format!("/quorate/v1/rollouts/{rollout}");
+                let rollout: Value = ctx.server.get_json(&path).await?;
+                return Ok(ctx.format_result(&rollout, text));
+            }
+            return Ok(format!(
+                "{text}namespace {id} stays frozen until rollout {rollout} is approved\n"
             ));
         }
-        if emergency.is_some() || check.approvals == 0 {
-            let request = json!({"changes": changes, "endFreeze": true, "note": note, "emergency": emergency});
-            let result: Received<ChangesResult> =
-                ctx.server.post_json(CHANGES_PATH, &request).await?;
-            let revision = plain_text(&result.revision);
-            let text = format!("{listed}unfroze namespace {id} at revision {revision}\n");
-            return Ok(ctx.format_result(&result, text));
+        for period in &result.ended_periods {
+            text.push_str(&format!(
+                "ended the period of the weekly freeze until {}; later weeks stay frozen\n",
+                iso8601(period.until)
+            ));
         }
-        let reason = note.as_deref().unwrap_or("End the freeze");
-        let request =
-            json!({"changes": changes, "endFreeze": true, "reason": reason, "attach": true});
-        let mut response = ctx.server.post("/quorate/v1/rollouts", &request).await?;
-        if response.status == 201 {
-            response.status = 200;
-        }
-        let rollout: Received<RolloutView> = parse_response(&response)?;
-        let text = format!(
-            "{listed}namespace {id} stays frozen until rollout {} is approved\n",
-            rollout.id
-        );
-        Ok(ctx.format_result(&rollout, text))
+        text.push_str(&format!("unfroze namespace {id} at revision {}\n", result.revision));
+        Ok(ctx.format_result(&result, text))
     }
+}
 
-    /// Removes the selected freezes from a policy, and returns them.
-    fn remove_freezes(&self, policy: &mut Value) -> Vec<Value> {
-        let Some(Value::Array(freezes)) = policy.get_mut("freezes") else { return Vec::new() };
-        let now_ms = clock::unix_ms();
-        let is_selected = |json: &Value| {
-            parse_freeze(json, "").is_ok_and(|freeze| {
-                let is_dated = json.get("until").is_some() && !freeze.window.is_over(now_ms);
-                freeze.window.covers(now_ms) || self.scheduled && is_dated
-            })
-        };
-        let (removed, kept) = std::mem::take(freezes).into_iter().partition(is_selected);
-        *freezes = kept;
-        removed
+/// Adds the alternative that remains while the feature level is too low.
+fn explain(error: anyhow::Error, id: &str) -> anyhow::Error {
+    if ServerError::of(&error).is_none_or(|it| it.code != "feature_level") {
+        return error;
     }
+    error.context(format!(
+        "namespace {id:?} stays frozen, because a period of a weekly freeze cannot be ended during \
+         an upgrade (make an urgent change with --emergency REASON)"
+    ))
 }

@@ -4,7 +4,8 @@
 //! [`failover`] selects the node for it. [`response`] and [`lenient_serde`] parse the result.
 //! [`resource_name`], [`current_config`], [`config_metadata`] and [`change_request`] describe
 //! configurations and changes to them, and [`identity`] describes the caller. [`server_release`]
-//! rejects a server that is too old for a request.
+//! rejects a server that is too old for a request, and [`rate_limit`] waits for one that limits the
+//! request rate.
 
 pub(crate) mod change_request;
 pub(crate) mod config_metadata;
@@ -16,6 +17,7 @@ pub(crate) mod failover;
 pub(crate) mod identity;
 pub(crate) mod lenient_serde;
 mod options;
+mod rate_limit;
 pub(crate) mod resource_name;
 pub(crate) mod resource_pattern;
 pub(crate) mod response;
@@ -27,6 +29,7 @@ mod url_prefix;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -68,7 +71,7 @@ pub(crate) struct OutgoingRequest<'a> {
 }
 
 /// A complete response.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ApiResponse {
     pub(crate) status: u16,
     /// The `quorate-revision` header: the revision of the state that was read.
@@ -79,6 +82,8 @@ pub(crate) struct ApiResponse {
     pub(crate) error_details: Option<String>,
     /// The `quorate-denied` header, percent-encoded.
     pub(crate) denied: Option<String>,
+    /// The `Retry-After` header, if it is a number of seconds.
+    pub(crate) retry_after: Option<Duration>,
     /// For a 403 response from Quorate, a JSON object whose `message` explains the denial.
     pub(crate) body: Bytes,
 }
@@ -92,6 +97,9 @@ impl ApiResponse {
             error_code: header("quorate-error"),
             error_details: header("quorate-error-details"),
             denied: header("quorate-denied"),
+            retry_after: header("retry-after")
+                .and_then(|it| it.parse().ok())
+                .map(Duration::from_secs),
             body: response.body(max_bytes).await?,
         })
     }
@@ -273,21 +281,21 @@ impl ApiClient {
     }
 
     /// Sends a request. Repeats it once in two cases: it was denied and the operator key or token
-    /// could be renewed, or the server reported a different context path.
+    /// could be renewed, or the server reported a different context path. Also waits for a rate limit.
     pub(crate) async fn send(&self, outgoing: &OutgoingRequest<'_>) -> Result<ApiResponse> {
         self.first_login.get_or_try_init(|| self.log_in()).await?;
-        let mut response = self.send_with_failover(outgoing).await?;
+        let mut response = self.send_within_rate_limit(outgoing).await?;
         if response.status == 404
             && let Some(context) = &self.context
             && let Some(reported) = url_prefix::reported_context(&response.body)
         {
             *context.lock() = reported;
-            response = self.send_with_failover(outgoing).await?;
+            response = self.send_within_rate_limit(outgoing).await?;
         }
         if matches!(response.status, 401 | 403)
             && (self.reload_operator_key() || self.log_in().await?)
         {
-            return self.send_with_failover(outgoing).await;
+            return self.send_within_rate_limit(outgoing).await;
         }
         Ok(response)
     }

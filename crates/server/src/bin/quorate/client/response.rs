@@ -269,6 +269,7 @@ mod tests {
             error_code: None,
             error_details: None,
             denied: None,
+            retry_after: None,
             body: body.into(),
         }
     }

@@ -398,6 +398,7 @@ mod tests {
                 error_code: None,
                 error_details: None,
                 denied: None,
+                retry_after: None,
                 body: body.into(),
             };
             assert_eq!(is_not_found(&response), expected, "{body}");

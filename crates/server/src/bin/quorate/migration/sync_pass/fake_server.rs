@@ -243,6 +243,7 @@ impl NacosTransport for FakeConnection {
                 error_code: None,
                 error_details: None,
                 denied: None,
+                retry_after: None,
                 body: body.to_string().into(),
             })
         })

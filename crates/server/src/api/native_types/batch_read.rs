@@ -1,10 +1,11 @@
-//! The request and the response that read several configs at once.
+//! The requests and responses that read or compare several configs at once.
 
 use serde::{Deserialize, Serialize};
 
 use super::config::ConfigName;
+use crate::domain::config::masking::ContentDiff;
 
-/// Maximum number of configs in a [`BatchReadRequest`].
+/// Maximum number of configs in a [`BatchReadRequest`], and of pairs in a [`BatchDiffRequest`].
 pub const MAX_BATCH_CONFIGS: usize = 1000;
 
 /// The body of `POST /quorate/v1/configs/read`.
@@ -60,4 +61,33 @@ pub struct ConfigWithContent {
     pub user: String,
     /// The author's IP address.
     pub address: String,
+}
+
+/// The body of `POST /quorate/v1/configs/diffs`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct BatchDiffRequest {
+    #[cfg_attr(test, schemars(length(min = 1, max = MAX_BATCH_CONFIGS)))]
+    pub pairs: Vec<ConfigPairRequest>,
+}
+
+/// Two configs whose current versions are compared.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ConfigPairRequest {
+    #[cfg_attr(test, schemars(with = "super::config::RequestedConfig"))]
+    pub from: ConfigName,
+    #[cfg_attr(test, schemars(with = "super::config::RequestedConfig"))]
+    pub to: ConfigName,
+}
+
+/// The response of `POST /quorate/v1/configs/diffs`.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct BatchDiffResult {
+    /// The diffs of the first pairs, in their order. The list ends after 4 MiB or 2 seconds, but has at
+    /// least one entry. Request the others again.
+    pub diffs: Vec<ContentDiff>,
 }

@@ -1,14 +1,18 @@
-//! Reads several configs from one snapshot.
+//! Reads or compares several configs from one snapshot.
 
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 
+use super::masking::ContentDiff;
+use super::masking::versions::VersionError;
 use crate::auth::{Allowed, Read};
 use crate::codec::json_size::escaped_bytes;
+use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
+use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// Maximum size of the content and metadata in a batch. A larger config gets a batch of its own.
-pub(crate) const MAX_READ_BYTES: usize = 4 * 1024 * 1024;
+const MAX_READ_BYTES: usize = 4 * 1024 * 1024;
 
 /// An upper bound for the JSON of a row's field names, numbers and type.
 const ROW_BYTES: usize = 384;
@@ -39,6 +43,27 @@ pub(crate) fn read(
         batch.entries.push((key.clone(), entry.cloned()));
     }
     batch
+}
+
+/// Compares the first of `pairs`, until the diffs reach [`MAX_READ_BYTES`] or the time of a page is over.
+/// The size of the diffs counts, because a caller with masked read must not learn that of the content.
+pub(crate) fn compare<P>(
+    pairs: &[P],
+    cancellation: &Cancellation,
+    compare_pair: impl Fn(&P) -> Result<ContentDiff, VersionError>,
+) -> Result<Vec<ContentDiff>, VersionError> {
+    let timer = PageTimer::start(cancellation);
+    let mut diffs = Vec::new();
+    let mut bytes = 0;
+    for pair in pairs {
+        let diff = compare_pair(pair)?;
+        bytes += diff.before.iter().chain(&diff.after).map(String::len).sum::<usize>();
+        diffs.push(diff);
+        if bytes >= MAX_READ_BYTES || timer.is_over() {
+            break;
+        }
+    }
+    Ok(diffs)
 }
 
 fn json_bytes(entry: &ConfigEntry) -> usize {

@@ -70,6 +70,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/configs/check" Native call!(validate::check_draft, SYNCED_COMMAND), AUTHENTICATED;
     GET Root "/quorate/v1/configs/clients" Native call!(listeners::of_config, QUERY), READ;
     GET Root "/quorate/v1/configs/diff" Native call!(masked::diff, QUERY), MASKED_READ;
+    POST Root "/quorate/v1/configs/diffs" Native call!(batch_read::diffs, QUERY), MASKED_READ;
     GET Root "/quorate/v1/configs/masking" Native call!(masked::rules, QUERY), MASKED_READ;
     GET Root "/quorate/v1/configs/pairs" Native call!(promotion::pairs, QUERY), MASKED_LIST;
     POST Root "/quorate/v1/configs/promotion" Native call!(promotion::plan, QUERY), READ;

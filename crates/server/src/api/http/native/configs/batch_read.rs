@@ -1,16 +1,21 @@
-//! Reads several configs in one request.
+//! Reads or compares several configs in one request.
 
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request};
+use super::masked::version_error;
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, scan_failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::native_types::batch_read::{
-    BatchReadRequest, BatchReadResult, BatchReadRow, ConfigWithContent, MAX_BATCH_CONFIGS,
+    BatchDiffRequest, BatchDiffResult, BatchReadRequest, BatchReadResult, BatchReadRow,
+    ConfigPairRequest, ConfigWithContent, MAX_BATCH_CONFIGS,
 };
 use crate::api::native_types::config::ConfigName;
 use crate::api::params;
+use crate::auth::{Allowed, Denied, Read};
 use crate::domain::config::batch_read::{self, ReadBatch};
+use crate::domain::config::masking::RevealAuditor;
+use crate::domain::config::masking::versions::{self, SelectedVersion, VersionSelector};
 
 /// Returns the content and metadata of several configs.
 pub(crate) async fn read(request: NativeRequest) -> NativeResult<Json<BatchReadResult>> {
@@ -31,14 +36,56 @@ pub(crate) async fn read(request: NativeRequest) -> NativeResult<Json<BatchReadR
     Json::awaiting_budget(&request.app, bytes, render).await
 }
 
-pub(super) fn check_count(count: usize) -> NativeResult<()> {
+/// Compares several pairs of configs, each as [`super::masked::diff`] does.
+pub(crate) async fn diffs(request: NativeRequest) -> NativeResult<Json<BatchDiffResult>> {
+    let state = request.snapshot();
+    let caller = request.caller().clone();
+    let BatchDiffRequest { pairs } = request.json()?;
+    check_count(pairs.len())?;
+    let is_reveal = request.parameters()?.is_reveal()?;
+    let default = request.parameters()?.default_masking()?;
+    let diffs = if is_reveal {
+        let pairs = authorize_pairs(&pairs, |key| caller.authorize::<Read, _>(key))?;
+        let actor = request.actor();
+        let job = request.app.scan_documents(move |app, cancellation| {
+            let auditor = RevealAuditor { audit: &app.audit, actor };
+            batch_read::compare(&pairs, cancellation, |sides| {
+                versions::compare_revealed(&state, &auditor, sides)
+            })
+        });
+        job.await
+    } else {
+        let pairs = authorize_pairs(&pairs, |key| caller.authorize_masked(key))?;
+        let job = request.app.scan_documents(move |_, cancellation| {
+            batch_read::compare(&pairs, cancellation, |sides| {
+                versions::compare(&state, &caller, sides, default)
+            })
+        });
+        job.await
+    };
+    let diffs = diffs.map_err(scan_failed)?.map_err(version_error)?;
+    request.reply(&BatchDiffResult { diffs })
+}
+
+fn authorize_pairs<A>(
+    pairs: &[ConfigPairRequest],
+    authorize: impl Fn(GroupKey) -> Result<Allowed<A, GroupKey>, Denied>,
+) -> NativeResult<Vec<[SelectedVersion<A>; 2]>> {
+    let side = |name: &ConfigName| -> NativeResult<SelectedVersion<A>> {
+        let key = authorize(checked_key(name)?)?;
+        Ok(SelectedVersion { key, selector: VersionSelector::Current })
+    };
+    pairs.iter().map(|pair| Ok([side(&pair.from)?, side(&pair.to)?])).collect()
+}
+
+fn check_count(count: usize) -> NativeResult<()> {
     if (1..=MAX_BATCH_CONFIGS).contains(&count) {
         return Ok(());
     }
     Err(bad_request(&format!("a batch must have between 1 and {MAX_BATCH_CONFIGS} entries")))
 }
 
-pub(super) fn checked_key(name: &ConfigName) -> NativeResult<GroupKey> {
+fn checked_key(name: &ConfigName) -> NativeResult<GroupKey> {
     params::checked_key(&name.namespace, &name.data_id, &name.group)
         .map_err(|reason| bad_request(&format!("{}: {reason}", name.parts().join("/"))))
 }
@@ -80,5 +127,18 @@ pub(crate) mod docs {
         )
         .body::<BatchReadRequest>()
         .response(200, "The configs that fit in one response")
+    }
+
+    pub(crate) fn diffs() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Configs,
+            "diffConfigPairs",
+            "Get the texts of several diffs, with their secrets masked",
+        )
+        .details("Writes nothing, and requires masked read permission on each config.")
+        .param(Param::reveal())
+        .param(Param::mask())
+        .body::<BatchDiffRequest>()
+        .response(200, "The diffs that fit in one response")
     }
 }

@@ -41,7 +41,7 @@ impl QueryParameters<'_> {
     }
 }
 
-fn version_error(error: VersionError) -> EarlyResponse {
+pub(super) fn version_error(error: VersionError) -> EarlyResponse {
     match error {
         VersionError::Operation(failure) => failed(&failure),
         VersionError::NoConfig(_)

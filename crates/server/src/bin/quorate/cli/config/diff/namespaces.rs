@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
+use quorate::api::native_types::batch_read::{
+    BatchDiffRequest, BatchDiffResult, ConfigPairRequest, MAX_BATCH_CONFIGS,
+};
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::codec::form::encoded;
 use quorate::domain::config::profile_pairs::ProfilePairs;
 use quorate::domain::operation::config_kind::ConfigKind;
 use serde::Serialize;
 
-use super::masked_diff::StoredSide;
+use super::masked_diff::render;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::identity::Identity;
@@ -79,19 +82,31 @@ pub(in crate::cli::config) async fn compare(
     }
     let mut pairs = pairs(ctx, from, to).await?;
     let only = |it: &ResourceName| format!("Only in {}: {}/{}\n", it.namespace, it.group, it.name);
-    let mut report = NamespaceDiff::default();
+    // Each source that may differ, with its target if that exists.
+    let mut candidates = Vec::new();
     for (source, md5) in &sources {
         let target = pairs
             .remove(source)
             .unwrap_or_else(|| ResourceName::new(to, &source.group, &source.name));
         match targets.remove(&target) {
-            None => report.add([Some(source), None], &only(source)),
+            None => candidates.push((source, None)),
             Some(other) if md5.is_some() && *md5 == other => {}
-            Some(_) => {
-                if let Some(text) = difference(ctx, source, &target).await? {
-                    report.add([Some(source), Some(&target)], &text);
-                }
-            }
+            Some(_) => candidates.push((source, Some(target))),
+        }
+    }
+    let compared =
+        candidates.iter().filter_map(|(source, target)| Some([*source, target.as_ref()?]));
+    let compared: Vec<_> = compared.collect();
+    let mut texts = differences(ctx, &compared).await?.into_iter();
+    let mut report = NamespaceDiff::default();
+    for (source, target) in &candidates {
+        let Some(target) = target else {
+            report.add([Some(*source), None], &only(source));
+            continue;
+        };
+        if let Some(text) = texts.next().filter(|text| !text.is_empty()) {
+            // A masked diff can be only a remark, which names no file.
+            report.add([Some(*source), Some(target)], &format!("diff {source} {target}\n{text}"));
         }
     }
     targets.keys().for_each(|it| report.add([None, Some(it)], &only(it)));
@@ -130,14 +145,19 @@ async fn list(
     Ok(rows.into_iter().map(|it| (ResourceName::from(&it.name), it.md5)).collect())
 }
 
-async fn difference(
-    ctx: &CommandContext,
-    source: &ResourceName,
-    target: &ResourceName,
-) -> Result<Option<String>> {
-    let before = StoredSide { name: source, label: &source.to_string(), version: "current" };
-    let after = StoredSide { name: target, label: &target.to_string(), version: "current" };
-    let text = ctx.stored_diff(before, after).await?;
-    // A masked diff can be only a remark, which names no file.
-    Ok((!text.is_empty()).then(|| format!("diff {source} {target}\n{text}")))
+/// Returns the unified diff of each pair, or "" if its configurations are equal.
+async fn differences(ctx: &CommandContext, pairs: &[[&ResourceName; 2]]) -> Result<Vec<String>> {
+    let path = format!("/quorate/v1/configs/diffs?mask=built-in&reveal={}", ctx.is_revealed);
+    let mut texts = Vec::with_capacity(pairs.len());
+    while let Some(rest @ [_, ..]) = pairs.get(texts.len()..) {
+        let batch = rest.iter().take(MAX_BATCH_CONFIGS);
+        let batch = batch.map(|&[from, to]| ConfigPairRequest { from: from.into(), to: to.into() });
+        let request = BatchDiffRequest { pairs: batch.collect() };
+        let BatchDiffResult { diffs } = ctx.server.post_json(&path, &request).await?;
+        ensure!(!diffs.is_empty(), "the server returned none of the requested diffs");
+        for ([from, to], diff) in rest.iter().zip(&diffs) {
+            texts.push(render(diff, &from.to_string(), &to.to_string()));
+        }
+    }
+    Ok(texts)
 }

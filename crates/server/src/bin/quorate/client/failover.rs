@@ -1,4 +1,4 @@
-//! Sends a request to the first node that responds.
+//! Sends a request to the first node that responds and is not too old for it.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -9,13 +9,15 @@ use hyper::Method;
 use quorate::platform::http_client::HttpError;
 
 use super::endpoints::ServerEndpoints;
-use super::server_release::{ReleaseCheck, ReleaseCheckError};
+use super::server_release::old_response::is_plan;
+use super::server_release::{ReleaseCheck, ReleaseCheckError, ServerTooOld};
 use super::url_prefix::MountError;
 use super::{ApiClient, ApiResponse, OutgoingRequest};
 
 /// The `POST` routes that write nothing, so that another node can be tried after any failure.
-const READS_WITH_BODY: [&str; 5] = [
+const READS_WITH_BODY: [&str; 6] = [
     "/quorate/v1/changes/reach",
+    "/quorate/v1/configs/diffs",
     "/quorate/v1/configs/promotion",
     "/quorate/v1/configs/read",
     "/quorate/v1/configs/replacement",
@@ -104,10 +106,13 @@ impl ApiClient {
     ) -> Result<ApiResponse> {
         let nodes = &self.endpoints.nodes;
         let route = outgoing.path.split('?').next().unwrap_or_default();
-        let is_read = outgoing.method == Method::GET || READS_WITH_BODY.contains(&route);
+        let is_read = outgoing.method == Method::GET
+            || READS_WITH_BODY.contains(&route)
+            || is_plan(outgoing.path);
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failed = NoResponse::default();
         let mut unavailable = None;
+        let mut too_old = None;
         for (index, node) in nodes.iter().enumerate().cycle().skip(first).take(nodes.len()) {
             let address = &node.address;
             let base = match self.base_url(node, outgoing.path).await {
@@ -125,9 +130,7 @@ impl ApiClient {
             let check = ReleaseCheck { client: self, index, base: &base, timeout };
             if let Err(error) = check.run(&outgoing.method, outgoing.path).await {
                 match error {
-                    ReleaseCheckError::TooOld(error) => {
-                        return Err(anyhow::Error::new(error).context(address.clone()));
-                    }
+                    ReleaseCheckError::TooOld(error) => too_old = Some((address, error)),
                     ReleaseCheckError::Http(error) => {
                         failed.failures.push(self.failure(address, &error));
                     }
@@ -144,8 +147,12 @@ impl ApiClient {
             }
             failed.may_be_applied = match result {
                 Ok(response) if !(502..=504).contains(&response.status) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(response);
+                    let Some(error) = ServerTooOld::of_response(outgoing, &response) else {
+                        self.preferred.store(index, Ordering::Relaxed);
+                        return Ok(response);
+                    };
+                    too_old = Some((address, error));
+                    false
                 }
                 Ok(response) => {
                     unavailable = Some(response);
@@ -163,6 +170,12 @@ impl ApiClient {
             if failed.may_be_applied {
                 break;
             }
+        }
+        if let Some((address, error)) = too_old.filter(|_| !failed.may_be_applied) {
+            // A node that did not respond may be the upgraded one, so name it too.
+            let others = failed.failures.iter().map(|it| it.reason.as_str());
+            let nodes: Vec<_> = others.chain([address.as_str()]).collect();
+            return Err(anyhow::Error::new(error).context(nodes.join("; ")));
         }
         unavailable.ok_or_else(|| failed.into())
     }

@@ -1,12 +1,15 @@
 //! Rejects a server that is too old for a request, before the request is sent. Such a server may
 //! ignore a parameter, and then write or list something other than what the user asked for.
 //!
-//! A node reports its release only to users who may read the members, but it describes its API to
-//! every caller. So the decision comes from its OpenAPI document, and the release is requested only
-//! for the message. A node that passes costs one small request without credentials per process.
+//! A current node proves its release with one small request without credentials per process. For any
+//! other node, the decision comes from its OpenAPI document, which it shows to every caller. Its release
+//! is requested only for the message, because only users who may read the members get it.
 //!
-//! If a proxy blocks the document, nothing shows that the node is too old, and the request is sent.
-//! The exception is a request with one of the parameters in [`ADDITIONS`].
+//! If a proxy blocks both, nothing shows that the node is too old, and the request is sent. The
+//! exception is a request with one of the parameters in [`ADDITIONS`]. [`old_response`] recognizes an
+//! old node that has received a request nevertheless.
+
+pub(super) mod old_response;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,14 +24,19 @@ use tokio::sync::OnceCell;
 use super::{ApiClient, ApiResponse, JSON, OutgoingRequest, is_below, parse_url};
 use crate::terminal::output::escape_control_chars;
 
-/// An operation that [`OLDEST_SUPPORTED_RELEASE`] introduced. It is the only one of its route.
+/// An operation that [`OLDEST_SUPPORTED_RELEASE`] introduced.
 const MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/access/preview");
+
+/// An operation that this CLI's own release introduced, so that a node with it has all [`ADDITIONS`].
+/// It is the only one of its route.
+const CURRENT_MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/configs/read");
 
 /// The operations and query parameters that [`OLDEST_SUPPORTED_RELEASE`] lacks. A unit test keeps the
 /// list complete. Fields of a body need no entry, because a server rejects those that it does not know.
 const ADDITIONS: &[ApiFeature] = &[
-    ApiFeature::operation("POST", "/quorate/v1/configs/read"),
     ApiFeature::operation("POST", "/quorate/v1/freezes/end"),
+    CURRENT_MARKER,
+    ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
     ApiFeature::parameter("GET", "/quorate/v1/configs/diff", "mask"),
@@ -144,14 +152,14 @@ impl ApiDocument {
 /// The cached facts about one node.
 #[derive(Default)]
 pub(super) struct NodeFacts {
-    confirms_marker: OnceCell<bool>,
+    is_current: OnceCell<bool>,
     /// `None` if the response was not an OpenAPI document.
     document: OnceCell<Option<ApiDocument>>,
     /// `None` if the user may not read it.
     release: OnceCell<Option<String>>,
 }
 
-/// The error for a request that the server is too old for. The request was not sent.
+/// The error for a request that the server is too old for. The request has had no effect.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ServerTooOld {
     #[error(
@@ -172,6 +180,19 @@ pub(crate) enum ServerTooOld {
         "cannot check whether the server supports {feature}; a proxy must allow GET {DOCUMENT_ROUTE}"
     )]
     Unconfirmed { feature: String },
+}
+
+impl ServerTooOld {
+    /// Returns the error that a response amounts to, if it shows that its node lacks an addition.
+    pub(super) fn of_response(
+        outgoing: &OutgoingRequest<'_>,
+        response: &ApiResponse,
+    ) -> Option<Self> {
+        let mut operations = ADDITIONS.iter().filter(|it| it.parameter.is_none());
+        let is_new_route = operations.any(|it| it.is_used_by(&outgoing.method, outgoing.path));
+        let feature = old_response::lacked_feature(outgoing, is_new_route, response)?;
+        Some(Self::Lacks { release: None, feature })
+    }
 }
 
 /// The reason that a request must not be sent to a node.
@@ -206,8 +227,8 @@ impl ReleaseCheck<'_> {
         let route = path.split('?').next().unwrap_or_default();
         let is_unchecked = UNCHECKED_ROUTES.iter().any(|it| route == *it || is_below(route, it));
         let used: Vec<_> = ADDITIONS.iter().filter(|it| it.is_used_by(method, path)).collect();
-        if used.is_empty()
-            && (is_unchecked || *facts.confirms_marker.get_or_try_init(|| self.probe()).await?)
+        if used.is_empty() && is_unchecked
+            || *facts.is_current.get_or_try_init(|| self.probe()).await?
         {
             return Ok(());
         }
@@ -225,11 +246,11 @@ impl ReleaseCheck<'_> {
         Err(ReleaseCheckError::TooOld(error))
     }
 
-    /// Returns true if the node lists the method of [`MARKER`] for its route. That saves the download of
-    /// the document. Any other response proves nothing, because it may be a proxy's.
+    /// Returns true if the node lists the method of [`CURRENT_MARKER`] for its route. That saves the
+    /// download of the document. Any other response proves nothing, because it may be a proxy's.
     async fn probe(&self) -> Result<bool, HttpError> {
-        let response = self.send(Method::OPTIONS, MARKER.route).await?;
-        let expected = format!("{}, OPTIONS", MARKER.method);
+        let response = self.send(Method::OPTIONS, CURRENT_MARKER.route).await?;
+        let expected = format!("{}, OPTIONS", CURRENT_MARKER.method);
         let is_confirmed = response.headers().get("allow").is_some_and(|it| it == &expected);
         // Only a connection whose response has been read is reused.
         drop(response.body(MAX_RESPONSE_BYTES).await);
@@ -321,7 +342,7 @@ mod tests {
 
     #[test]
     fn additions_list_all_that_the_oldest_release_lacks() {
-        assert_eq!(OLDEST_SUPPORTED_RELEASE, "0.8.0", "update MARKER and oldest_api.txt");
+        assert_eq!(OLDEST_SUPPORTED_RELEASE, "0.8.0", "update both markers and oldest_api.txt");
         let document: ApiDocument = serde_json::from_str(CURRENT_API).unwrap();
         assert!(document.has(&MARKER) && is_in_oldest_api(&MARKER));
         let mut added = Vec::new();

@@ -33,7 +33,7 @@ const TAGS_COMMENT: &str = "quorate-tags:";
 const OLD_LINE_ENDS: [char; 3] = ['\r', '\n', '|'];
 
 /// Maximum number of configurations in an archive that is read.
-const MAX_ENTRIES: usize = 20_000;
+pub const MAX_ENTRIES: usize = 20_000;
 
 /// Maximum number of YAML nodes in `.metadata.yml`. A configuration has up to seven fields.
 const MAX_NODES: usize = 16 * MAX_ENTRIES;

@@ -23,7 +23,7 @@ pub(super) mod rollback;
 mod search;
 pub(crate) mod transfer;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::config::{ChangesResult, ConfigSummary};
 use quorate::codec::date::iso8601;
 use serde_json::json;
@@ -42,7 +42,7 @@ use super::safe_changes::rollout::args::RolloutFlags;
 use super::safe_changes::submit::plan::AtomicPlan;
 use super::safe_changes::submit::report::{DryRunText, Submitted, UndoOutput};
 use super::safe_changes::submit::{Submission, submit};
-use crate::client::change_request::ConfigChange;
+use crate::client::change_request::{ConfigChange, MAX_CHANGES};
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, Received, ServerError, error_status};
@@ -256,9 +256,17 @@ async fn delete(
     is_dry_run: bool,
 ) -> Result<CommandOutput> {
     let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
+    ensure!(
+        names.len() <= MAX_CHANGES,
+        "cannot delete {} configurations atomically: the limit is {MAX_CHANGES}. Nothing was changed",
+        names.len()
+    );
     let mut changes = Vec::with_capacity(names.len());
-    for name in &names {
-        let current = ctx.fetch_existing(name).await?;
+    let mut reader = ctx.read_current(&names);
+    while let Some((name, current)) = reader.next().await? {
+        if current.content().is_none() {
+            bail!(config_not_found(ctx, name).await);
+        }
         changes.push(ConfigChange::remove(name, current.reported_md5.clone()));
     }
     usage::note_use(ctx, &names).await;

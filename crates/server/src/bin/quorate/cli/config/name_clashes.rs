@@ -31,9 +31,9 @@ pub(in crate::cli) async fn find(
         let path =
             format!("/quorate/v1/configs?consistency=linearizable&namespace={id}&group={group}&");
         let rows = ctx.all_rows::<ConfigSummary>(&path).await?;
-        for row in rows.iter().filter(|row| row.is_readable()) {
-            let index = ResourceName::from(&row.name);
-            let live = ctx.fetch_current(&index).await?;
+        let readable = rows.iter().filter(|row| row.is_readable());
+        let indexes: Vec<_> = readable.map(|row| ResourceName::from(&row.name)).collect();
+        for (index, live) in ctx.read_latest(&indexes).await? {
             let content = live.content().unwrap_or_default();
             let Some(name) = server_name(index.parts(), content.as_bytes()) else { continue };
             if planned.get(&index) == Some(&name) {

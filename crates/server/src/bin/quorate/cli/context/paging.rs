@@ -20,6 +20,9 @@ pub(in crate::cli) const PAGE_SIZE: usize = 200;
 pub(in crate::cli) trait ListRow: Sized {
     type Page: DeserializeOwned;
 
+    /// The number of rows to request at once.
+    const PAGE_ROWS: usize = PAGE_SIZE;
+
     /// Returns the rows of a page, and the cursor of the next page.
     fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>);
 
@@ -29,6 +32,8 @@ pub(in crate::cli) trait ListRow: Sized {
 
 impl ListRow for ConfigSummary {
     type Page = ConfigList<Received<Self>>;
+
+    const PAGE_ROWS: usize = 1000;
 
     fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
         (page.configs, page.next)
@@ -157,7 +162,7 @@ impl CommandContext {
         let mut after = String::new();
         loop {
             let size =
-                if group.is_some() { PAGE_SIZE } else { (limit - rows.len()).min(PAGE_SIZE) };
+                if group.is_some() { PAGE_SIZE } else { (limit - rows.len()).min(T::PAGE_ROWS) };
             let (page, next) = T::split(fetch(format!("{path}limit={size}{after}")).await?);
             rows.extend(page.into_iter().filter(|row| group.is_none() || row.group() == group));
             if let Some(next) = next.as_ref().filter(|_| rows.len() < limit) {

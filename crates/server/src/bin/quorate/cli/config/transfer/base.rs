@@ -17,6 +17,9 @@ use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{escape_control_chars, pluralize};
 
+/// Maximum number of conflicts whose author is looked up in the history, with a request for each.
+const MAX_EXPLAINED_CONFLICTS: usize = 10;
+
 /// The files that were last applied.
 pub(super) struct BaseTree {
     path: PathBuf,
@@ -133,8 +136,9 @@ impl BaseCheck<'_> {
             return Ok(());
         }
         let mut lines = Vec::new();
-        for conflict in conflicts {
-            lines.push(escape_control_chars(&self.describe(ctx, conflict).await));
+        for (index, conflict) in conflicts.iter().enumerate() {
+            let line = self.describe(ctx, conflict, index < MAX_EXPLAINED_CONFLICTS).await;
+            lines.push(escape_control_chars(&line));
         }
         let outcome = match self.aborts {
             AbortStage::NotRequested | AbortStage::Ahead => "Nothing was changed",
@@ -150,14 +154,22 @@ impl BaseCheck<'_> {
         )
     }
 
-    async fn describe(&self, ctx: &CommandContext, Conflict { name, exists }: &Conflict) -> String {
+    async fn describe(
+        &self,
+        ctx: &CommandContext,
+        Conflict { name, exists }: &Conflict,
+        reads_history: bool,
+    ) -> String {
         if let (Some(id), AbortStage::NotRequested) = (self.open.creator_of(name), self.aborts) {
             return format!(
                 "{name}: created by rollout {id}; wait for it to end, or pass --abort-rollouts"
             );
         }
         // The history only adds detail, so a failure to read it must not hide the conflict.
-        let entries = history::all_entries(ctx, name).await.unwrap_or_default();
+        let mut entries = Vec::new();
+        if reads_history {
+            entries = history::all_entries(ctx, name).await.unwrap_or_default();
+        }
         match entries.iter().find(|entry| entry.gray_name.is_none()) {
             Some(entry) => format!("{name}: {}", describe_change(entry)),
             None if *exists => format!("{name}: differs on the server"),

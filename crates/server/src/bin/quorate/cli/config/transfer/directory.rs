@@ -25,7 +25,7 @@ use crate::terminal::text_file;
 const MAX_FILE_BYTES: u64 = 3 * MAX_CONTENT_UNITS as u64 + 3;
 
 /// Maximum size of the contents of an archive after decompression, in bytes.
-const MAX_UNPACKED_BYTES: usize = 512 << 20;
+pub(super) const MAX_UNPACKED_BYTES: usize = 512 << 20;
 
 /// The number of path components in `NAMESPACE/GROUP/DATA-ID`.
 const TREE_DEPTH: usize = 3;

@@ -20,13 +20,14 @@ use quorate_core::content::ContentType;
 use serde::Serialize;
 
 use super::args::ExportArgs;
-use super::directory::Folder;
+use super::directory::{Folder, MAX_UNPACKED_BYTES};
 use super::file_names::can_be_file;
 use super::import_formats::{MAX_FILE_BYTES, has_extension};
 use super::unmanaged::UnmanagedConfigs;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
+use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::destination::{BinaryStream, Destination, name_of};
 use crate::terminal::output::{pluralize, print_error, print_summary};
@@ -45,6 +46,13 @@ struct ExportReport {
     omissions: Vec<Omission>,
 }
 
+/// The configurations to export.
+struct ExportedConfigs {
+    names: Vec<ResourceName>,
+    /// The total size of their content.
+    bytes: usize,
+}
+
 impl ExportArgs {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let destination = Destination::of(&self.path)?;
@@ -57,12 +65,12 @@ impl ExportArgs {
         let is_stream = stream.is_some();
         let mut omitted =
             ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
-        let names = self.select(ctx, &mut omitted).await?;
+        let selection = self.select(ctx, &mut omitted).await?;
         let mut unmanaged = Vec::new();
         let count = if is_stream || has_extension(&self.path, "zip") {
-            write_archive(ctx, &self.path, stream, &names, &mut omitted).await
+            write_archive(ctx, &self.path, stream, &selection, &mut omitted).await
         } else {
-            write_tree(ctx, &self.path, &names, &mut omitted, &mut unmanaged).await
+            write_tree(ctx, &self.path, &selection.names, &mut omitted, &mut unmanaged).await
         };
         omissions::warn(&omitted);
         let path = name_of(&self.path);
@@ -92,11 +100,12 @@ impl ExportArgs {
         &self,
         ctx: &CommandContext,
         omitted: &mut Vec<Omission>,
-    ) -> Result<Vec<ResourceName>> {
+    ) -> Result<ExportedConfigs> {
         let filter = self.text.as_ref().map(|text| format!("name={}&", encoded(text)));
         let filter = filter.unwrap_or_default();
         let path = format!("/quorate/v1/configs?export=true&{}{filter}", ctx.namespace_query());
         let mut names = Vec::new();
+        let mut bytes = 0;
         let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
         let hidden = listed.iter().filter(|row| !row.is_readable()).count();
         if hidden > 0 {
@@ -109,14 +118,17 @@ impl ExportArgs {
                     Some(reason) => {
                         omitted.push(Omission::skipped(row.name.parts(), "exported", reason))
                     }
-                    None => names.push(ResourceName::from(&row.name)),
+                    None => {
+                        names.push(ResourceName::from(&row.name));
+                        bytes += row.bytes.unwrap_or_default();
+                    }
                 }
             }
         }
         if ctx.group_flag.is_some() || self.text.is_some() {
             omitted.extend(self.unselected_rules(ctx, &names).await?);
         }
-        Ok(names)
+        Ok(ExportedConfigs { names, bytes })
     }
 
     /// Reports the rules that govern the exported configurations, but that the filters leave out.
@@ -139,15 +151,15 @@ impl ExportArgs {
 }
 
 /// Returns the content and metadata of a configuration, or `None` if it was deleted after listing.
-async fn fetch(
-    ctx: &CommandContext,
+fn exported(
     name: &ResourceName,
+    live: &CurrentConfig,
     omitted: &mut Vec<Omission>,
-) -> Result<Option<(String, FileMetadata)>> {
-    let live = ctx.fetch_current(name).await?;
-    let endpoints = live.content().and_then(|it| ServiceEndpoints::of(name.parts(), it.as_bytes()));
+) -> Option<(String, FileMetadata)> {
+    let content = live.content()?;
+    let endpoints = ServiceEndpoints::of(name.parts(), content.as_bytes());
     omitted.extend(endpoints.map(|it| it.omission(name.parts(), "are not exported")));
-    Ok(live.content().map(|content| (content.to_owned(), live.explicit_metadata(name))))
+    Some((content.to_owned(), live.explicit_metadata(name)))
 }
 
 async fn write_tree(
@@ -162,10 +174,7 @@ async fn write_tree(
     let patterns = UnmanagedConfigs::above(root)?.and(&original);
     let mut metadata_file = original.clone();
     let mut with_secrets = Vec::new();
-    // Track the written files by inode, because two names can refer to one file, for example on a
-    // case-insensitive file system.
-    let mut written = BTreeMap::new();
-    let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    let mut files = Vec::new();
     for name in names {
         if patterns.contains(name) {
             unmanaged.push(name.to_string());
@@ -177,7 +186,15 @@ async fn write_tree(
             ));
             continue;
         }
-        let Some((content, metadata)) = fetch(ctx, name, omitted).await? else { continue };
+        files.push(name.clone());
+    }
+    // Track the written files by inode, because two names can refer to one file, for example on a
+    // case-insensitive file system.
+    let mut written = BTreeMap::new();
+    let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    let mut reader = ctx.read_current(&files);
+    while let Some((name, live)) = reader.next().await? {
+        let Some((content, metadata)) = exported(name, &live, omitted) else { continue };
         let directory = root.join(&name.namespace).join(&name.group);
         let path = directory.join(&name.name);
         if let Some(other) = file_id(&path).ok().and_then(|id| written.get(&id)) {
@@ -243,7 +260,7 @@ async fn write_archive(
     ctx: &CommandContext,
     path: &Path,
     stream: Option<BinaryStream>,
-    names: &[ResourceName],
+    ExportedConfigs { names, bytes }: &ExportedConfigs,
     omitted: &mut Vec<Omission>,
 ) -> Result<usize> {
     let namespaces: BTreeSet<_> = names.iter().map(|name| name.namespace.as_str()).collect();
@@ -252,9 +269,20 @@ async fn write_archive(
         "a ZIP archive holds one namespace; select one of {} with --namespace",
         Vec::from_iter(namespaces).join(", ")
     );
+    ensure!(
+        names.len() < archive::MAX_ENTRIES && *bytes <= MAX_UNPACKED_BYTES,
+        "a ZIP archive is limited to {} configurations and {} MiB of content, but the selection has \
+         {} and {} MiB; export to a directory instead",
+        // The metadata is an entry too.
+        archive::MAX_ENTRIES - 1,
+        MAX_UNPACKED_BYTES >> 20,
+        names.len(),
+        bytes.div_ceil(1 << 20)
+    );
     let mut items = Vec::new();
-    for name in names {
-        let Some((content, metadata)) = fetch(ctx, name, omitted).await? else { continue };
+    let mut reader = ctx.read_current(names);
+    while let Some((name, live)) = reader.next().await? {
+        let Some((content, metadata)) = exported(name, &live, omitted) else { continue };
         if metadata.r#use.is_some() || metadata.effect.is_some() || metadata.schema.is_some() {
             print_error(&format!(
                 "{name}: a ZIP archive cannot store the use, effect and schema fields; export to a \

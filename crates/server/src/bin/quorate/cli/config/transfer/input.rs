@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use quorate::api::params::is_longer;
-use quorate::codec::form::encoded;
+use quorate::api::params::{self, is_longer};
 use quorate::domain::config::registry_check::{check_replacement, is_invalid};
 use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use quorate_core::content::MAX_CONTENT_UNITS;
@@ -15,6 +14,7 @@ use super::unmanaged::UnmanagedConfigs;
 use crate::cli::config::name_clashes;
 use crate::cli::context::CommandContext;
 use crate::client::config_metadata::FileMetadata;
+use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::print_error;
 
@@ -88,6 +88,9 @@ impl TransferInput {
     /// # Errors
     /// Fails if a name needs validation by the server and the server is unreachable.
     pub(in crate::cli) async fn validate(&mut self, ctx: &CommandContext) -> Result<()> {
+        let mut accepts_unicode = None;
+        // The registry documents that are acceptable only if the server has them already.
+        let mut invalid_documents = Vec::new();
         for (name, config) in std::mem::take(&mut self.configs) {
             if let Some(reason) = ConfigKind::by_name(name.parts()).exclusion(BulkOperation::Copy) {
                 print_error(&format!("warning: skipped {name}: {reason}"));
@@ -102,14 +105,23 @@ impl TransferInput {
                 Some("the file is empty, but a configuration must have content".to_owned())
             } else if is_longer(&config.content, MAX_CONTENT_UNITS) {
                 Some(too_large(config.content.len() as u64))
-            } else if let Some(problem) = name_problem(ctx, &name).await? {
-                Some(problem)
             } else {
-                document_problem(ctx, &name, &config.content).await?
+                name_problem(ctx, &name, &mut accepts_unicode).await?
             };
-            match problem {
-                Some(problem) => self.invalid.push(format!("{}: {problem}", config.source)),
-                None => drop(self.configs.insert(name, config)),
+            if let Some(problem) = problem {
+                self.invalid.push(format!("{}: {problem}", config.source));
+                continue;
+            }
+            if is_invalid(name.parts(), config.content.as_bytes()) {
+                invalid_documents.push(name.clone());
+            }
+            self.configs.insert(name, config);
+        }
+        for (name, live) in ctx.read_latest(&invalid_documents).await? {
+            let Some(config) = self.configs.get(&name) else { continue };
+            if let Some(problem) = document_problem(&name, &live, &config.content) {
+                self.invalid.push(format!("{}: {problem}", config.source));
+                self.configs.remove(&name);
             }
         }
         self.reject_name_clashes(ctx).await
@@ -135,18 +147,10 @@ impl TransferInput {
 }
 
 /// Returns the reason why the server would reject an AI registry document, if there is one.
-async fn document_problem(
-    ctx: &CommandContext,
-    name: &ResourceName,
-    content: &str,
-) -> Result<Option<String>> {
-    if !is_invalid(name.parts(), content.as_bytes()) {
-        return Ok(None);
-    }
-    let live = ctx.fetch_latest(name).await?;
+fn document_problem(name: &ResourceName, live: &CurrentConfig, content: &str) -> Option<String> {
     let checked =
         check_replacement(name.parts(), live.content().map(str::as_bytes), content.as_bytes());
-    Ok(checked.err().map(|reason| format!("invalid AI registry document: {reason}")))
+    checked.err().map(|reason| format!("invalid AI registry document: {reason}"))
 }
 
 /// Describes a content of `bytes` bytes that exceeds the server's limit.
@@ -157,8 +161,13 @@ pub(in crate::cli) fn too_large(bytes: u64) -> String {
     )
 }
 
-/// Returns the reason why the server would reject a name, if there is one.
-async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Option<String>> {
+/// Returns the reason why the server would reject a name, if there is one. `accepts_unicode`
+/// caches whether the server allows letters beyond ASCII.
+async fn name_problem(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    accepts_unicode: &mut Option<bool>,
+) -> Result<Option<String>> {
     let ResourceName { namespace, group, name: data_id } = name;
     let parts = [
         ("namespace", namespace, NamespaceId::parse(namespace).err()),
@@ -174,29 +183,20 @@ async fn name_problem(ctx: &CommandContext, name: &ResourceName) -> Result<Optio
         };
         return Ok(Some(format!("invalid {part} {text:?}: {reason}")));
     }
-    if passes_strict_check(name) {
-        return Ok(None);
+    let is_dot_segment = [group, data_id].iter().any(|part| matches!(part.as_str(), "." | ".."));
+    let mut is_valid = !is_dot_segment && params::NAMESPACE.check(namespace).is_ok();
+    if is_valid && !(group.is_ascii() && data_id.is_ascii()) {
+        if accepts_unicode.is_none() {
+            // This depends on a setting of the server. A read checks the name as a write does.
+            let path = format!("/v3/console/cs/config?{}", name.v3_query("dataId"));
+            *accepts_unicode = Some(ctx.server.get(&path).await?.status != 400);
+        }
+        is_valid = *accepts_unicode == Some(true);
     }
-    // Which names are valid depends on the server's settings, so query the server with a read, which
-    // checks the name in the same way as a write.
-    let [namespace, group, data_id] = [namespace, group, data_id].map(|part| encoded(part));
-    let path =
-        format!("/v3/console/cs/config?namespaceId={namespace}&groupName={group}&dataId={data_id}");
-    let response = ctx.server.get(&path).await?;
-    Ok((response.status == 400).then(|| {
+    Ok((!is_valid).then(|| {
         format!(
             "the server rejects the name {name}: use only ASCII letters, digits and _ - . : \
              (in a namespace ID, at most 64 characters and no . or :)"
         )
     }))
-}
-
-/// Returns whether a well-formed name also passes the parameter check that Nacos applies by default.
-fn passes_strict_check(ResourceName { namespace, group, name }: &ResourceName) -> bool {
-    const MAX_NAMESPACE_CHARS: usize = 64;
-    namespace.len() <= MAX_NAMESPACE_CHARS
-        && !namespace.contains(['.', ':'])
-        && [namespace, group, name]
-            .iter()
-            .all(|part| part.is_ascii() && !matches!(part.as_str(), "." | ".."))
 }

@@ -49,7 +49,7 @@ pub struct SearchMatch {
     pub name: ConfigName,
     pub(crate) r#type: String,
     /// Line number, starting at 1. Lines end with LF, CRLF or CR. Null if the match is in the data
-    /// ID.
+    /// ID, or with mask=built-in if the caller lacks read permission.
     pub line: Option<usize>,
     /// Column at which the match starts, in UTF-16 code units, starting at 1.
     pub(crate) column: usize,
@@ -60,7 +60,8 @@ pub struct SearchMatch {
     pub after: String,
     /// Whether the text in after was truncated.
     pub(crate) is_cut: bool,
-    /// Present if the masked view was searched. line and column then refer to that view.
+    /// Present if the text is from the masked view. column then refers to that view, and so does line
+    /// without mask=built-in. match is empty if the view hides the matching text.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_masked: bool,
+    pub is_masked: bool,
 }

@@ -3,13 +3,16 @@
 //! Each call scans a bounded number of bytes of a snapshot on a blocking thread, and returns a
 //! cursor. Masked configs are searched in their masked view, so a search cannot guess a secret.
 
+mod concealment;
 pub(crate) mod matching;
 
 use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 
 use self::matching::{MatchedLine, Needle};
-use super::masking::{ConfigMasking, ContentVersion, NamespaceSecrets, RevealAuditor};
+use super::masking::{
+    ConfigMasking, ContentVersion, DefaultMasking, NamespaceSecrets, RevealAuditor,
+};
 use crate::auth::{Action, Caller};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
@@ -35,6 +38,8 @@ pub(crate) struct LineQuery {
     pub(crate) matches: usize,
     /// Maximum number of matches per config.
     pub(crate) lines: usize,
+    /// With the built-in rules, line numbers also refer to the stored content instead of a view.
+    pub(crate) default: DefaultMasking,
 }
 
 /// A matching line and its config.
@@ -43,7 +48,7 @@ pub(crate) struct LineMatch {
     pub(crate) key: GroupKey,
     pub(crate) content_type: ContentType,
     pub(crate) line: MatchedLine,
-    /// Whether the masked view was searched, rather than the stored content.
+    /// Whether the text is from the masked view, rather than the stored content.
     pub(crate) is_masked: bool,
 }
 
@@ -63,6 +68,14 @@ pub(crate) struct LineMatches {
     pub(crate) next: Option<GroupKey>,
 }
 
+/// The caller's access to the stored content of one config.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ContentAccess {
+    Denied,
+    Readable,
+    Revealed,
+}
+
 impl LineMatches {
     /// Searches one config.
     fn add(
@@ -71,20 +84,33 @@ impl LineMatches {
         key: &GroupKey,
         version: &ContentVersion,
         masking: Option<&ConfigMasking>,
+        access: ContentAccess,
     ) {
-        let LineQuery { needle, lines: max, .. } = query;
+        let LineQuery { needle, lines: max, default, .. } = query;
         let view = masking.map(|it| it.view(key.data_id(), version));
         if let Some(view) = &view {
             self.unsearched += usize::from(view.hidden().is_some());
             self.masked += usize::from(view.hidden().is_none() && view.is_partial());
         }
-        let found = needle.search(key.data_id(), version, view.as_ref(), *max);
+        let mut found = needle.search(key.data_id(), version, view.as_ref(), *max);
         self.unparsed += usize::from(found.is_unparsed);
+        let mut is_masked = masking.is_some();
+        let has_lines = found.lines.iter().any(|it| it.number.is_some());
+        if has_lines && *default == DefaultMasking::BuiltIn && access != ContentAccess::Revealed {
+            if let Some(view) = &view {
+                let readable = (access == ContentAccess::Readable).then_some(version);
+                concealment::renumber(&mut found.lines, view, readable);
+            } else if let Some(masking) = default.of(key.data_id(), [version]) {
+                let view = masking.view(key.data_id(), version);
+                concealment::conceal(&mut found.lines, needle, &view, version);
+                is_masked = true;
+            }
+        }
         self.matches.extend(found.lines.into_iter().map(|line| LineMatch {
             key: key.clone(),
             content_type: version.content_type,
             line,
-            is_masked: masking.is_some(),
+            is_masked,
         }));
     }
 }
@@ -117,14 +143,19 @@ pub(crate) fn find(
             namespace = key.namespace();
             secrets = NamespaceSecrets::load(state, namespace);
         }
-        let auditor = auditor.filter(|_| caller.can(key, Action::Read));
+        let access = match auditor {
+            _ if !caller.can(key, Action::Read) => ContentAccess::Denied,
+            None => ContentAccess::Readable,
+            Some(_) => ContentAccess::Revealed,
+        };
+        let auditor = auditor.filter(|_| access == ContentAccess::Revealed);
         let masking = secrets.masking_for(caller, key).filter(|_| auditor.is_none());
         let version =
             ContentVersion { content: entry.content(), content_type: entry.content_type() };
         let weight = if masking.is_some() { 1 + PARSE_WEIGHT } else { 1 };
         bytes += KEY_BYTES + version.content.len() * weight;
         let earlier = found.matches.len();
-        found.add(query, key, &version, masking.as_ref());
+        found.add(query, key, &version, masking.as_ref(), access);
         if let Some(auditor) = auditor.filter(|_| found.matches.len() > earlier) {
             auditor.record(state, key);
         }
@@ -170,8 +201,15 @@ mod tests {
             state.apply(Revision(revision), &Proposal { id, time, command });
         }
         let needle = Needle::new("KEY").unwrap();
-        let mut query =
-            LineQuery { needle, within: None, group: None, after: None, matches: 100, lines: 2 };
+        let mut query = LineQuery {
+            needle,
+            within: None,
+            group: None,
+            after: None,
+            matches: 100,
+            lines: 2,
+            default: DefaultMasking::Off,
+        };
         let guard = CancelGuard::default();
         let mut find = |cancellation: &Cancellation, after: Option<GroupKey>| {
             query.after = after;

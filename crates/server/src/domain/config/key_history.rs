@@ -13,7 +13,9 @@ use self::selection::{ComparedKeys, SelectedKey};
 use super::masking::definitions::{KeyDefinition, VisibleKeys};
 use super::masking::versions::{self, VersionSelector};
 use super::masking::view::{HiddenReason, SecretComparison};
-use super::masking::{ContentVersion, NamespaceSecrets, RevealAuditor};
+use super::masking::{
+    ConfigMasking, ContentVersion, DefaultMasking, NamespaceSecrets, RevealAuditor,
+};
 use crate::auth::{Action, Allowed, Caller, Masked};
 use crate::codec::excerpt::{around_difference, excerpt};
 use crate::document::format::DocumentFormat;
@@ -114,6 +116,7 @@ pub(crate) struct TouchQuery<'a> {
     pub(crate) only: Option<&'a KeyName>,
     /// Reveals the configs that the caller may read.
     auditor: Option<&'a RevealAuditor<'a>>,
+    default: DefaultMasking,
     pub(crate) skipped: SkippedChanges,
     /// Whether a version so far has `only` as a full path.
     has_full_path: bool,
@@ -127,12 +130,14 @@ impl<'a> TouchQuery<'a> {
         caller: &'a Caller,
         only: Option<&'a KeyName>,
         auditor: Option<&'a RevealAuditor<'a>>,
+        default: DefaultMasking,
     ) -> Self {
         let skipped = SkippedChanges::default();
         Self {
             caller,
             only,
             auditor,
+            default,
             skipped,
             has_full_path: false,
             endings: BTreeSet::new(),
@@ -157,7 +162,9 @@ impl<'a> TouchQuery<'a> {
             return unknown(UnknownKeys::Unavailable);
         };
         let count = versions.iter().flatten().count();
-        let parsed = versions.map(|it| it.map_or(Ok(None), |it| self.select(snapshot, key, &it)));
+        let masking = self.masking(snapshot, key, versions.iter().flatten());
+        let parsed =
+            versions.map(|it| it.map_or(Ok(None), |it| self.select(key, &it, masking.as_ref())));
         let sides = match parsed {
             [Ok(before), Ok(after)] => [before, after],
             [Err(reason), _] | [_, Err(reason)] => {
@@ -193,7 +200,8 @@ impl<'a> TouchQuery<'a> {
             && let Ok(Some(current)) =
                 versions::content(&snapshot.state, &key, &VersionSelector::Current)
         {
-            drop(self.select(snapshot, &key, &current));
+            let masking = self.masking(snapshot, &key, [&current]);
+            drop(self.select(&key, &current, masking.as_ref()));
         }
         if self.has_full_path { self.endings } else { BTreeSet::new() }
     }
@@ -202,16 +210,28 @@ impl<'a> TouchQuery<'a> {
         self.auditor.filter(|_| self.caller.can(key, Action::Read))
     }
 
+    /// Returns one masking for all the versions, so that their keys are comparable.
+    fn masking<'v>(
+        &self,
+        QuerySnapshot { state }: &QuerySnapshot,
+        key: &GroupKey,
+        versions: impl IntoIterator<Item = &'v ContentVersion>,
+    ) -> Option<ConfigMasking> {
+        if self.auditor_for(key).is_some() {
+            return None;
+        }
+        let masking = NamespaceSecrets::load(state, key.namespace()).masking_for(self.caller, key);
+        masking.or_else(|| self.default.of(key.data_id(), versions))
+    }
+
     /// Parses a version, and records whether it has the full path.
     fn select(
         &mut self,
-        QuerySnapshot { state }: &QuerySnapshot,
         key: &GroupKey,
         version: &ContentVersion,
+        masking: Option<&ConfigMasking>,
     ) -> Result<Option<ComparedKeys>, HiddenReason> {
-        let masking = NamespaceSecrets::load(state, key.namespace()).masking_for(self.caller, key);
-        let masking = masking.filter(|_| self.auditor_for(key).is_none());
-        let Some(keys) = VisibleKeys::read(key.data_id(), version, masking.as_ref())? else {
+        let Some(keys) = VisibleKeys::read(key.data_id(), version, masking)? else {
             return Ok(None);
         };
         let selected =

@@ -1,9 +1,9 @@
 //! Secret masking: decides which configs a caller sees masked, and builds their views and diffs.
 //!
-//! A namespace opts in by publishing [`SECRETS_DATA_ID`] in the group [`RULES_GROUP`]. Functions that
-//! take an `Allowed<Masked, _>` return stored content only to a caller with read permission, and only
-//! if the config is not masked. Those that reveal it take an `Allowed<Read, _>` and a
-//! [`RevealAuditor`].
+//! A namespace opts in by publishing [`SECRETS_DATA_ID`] in the group [`RULES_GROUP`], and a request
+//! with [`DefaultMasking`]. Functions that take an `Allowed<Masked, _>` return stored content only to
+//! a caller with read permission, and only if the config is not masked. Those that reveal it take an
+//! `Allowed<Read, _>` and a [`RevealAuditor`].
 //!
 //! Content passes through [`crate::document`], [`detection`] and [`view`], in that order.
 
@@ -55,7 +55,7 @@ pub struct ContentVersion {
 }
 
 impl ContentVersion {
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.content).into_owned()
     }
 }
@@ -82,6 +82,20 @@ pub enum DefaultMasking {
     Off,
     /// Content in which the built-in rules find a secret is masked.
     BuiltIn,
+}
+
+impl DefaultMasking {
+    /// Returns the masking for versions that are shown together, and that no other rule masks. Runs
+    /// the parser on the calling thread.
+    pub fn of<'a>(
+        self,
+        data_id: &str,
+        versions: impl IntoIterator<Item = &'a ContentVersion>,
+    ) -> Option<ConfigMasking> {
+        let masking = (self == Self::BuiltIn).then(ConfigMasking::built_in)?;
+        let has_secret = versions.into_iter().any(|it| masking.finds_literal_secret(data_id, it));
+        has_secret.then_some(masking)
+    }
 }
 
 /// The masking rules of a namespace.
@@ -328,7 +342,8 @@ impl ContentDiff {
             return None;
         }
         if let Some(reason) = self.hidden {
-            return Some(format!("the content is hidden because {}", reason.explanation()));
+            let advice = if self.may_reveal { "; pass --reveal to show it" } else { "" };
+            return Some(format!("the content is hidden because {}{advice}", reason.explanation()));
         }
         let [old, new] = [&self.before, &self.after].map(|it| it.as_deref().unwrap_or_default());
         let advice = if self.may_reveal { "; pass --reveal to see them" } else { "" };
@@ -382,13 +397,7 @@ fn diff_configs<'a>(
         masking: NamespaceSecrets::load(state, side.key.namespace())
             .and(incoming)
             .masking_for(caller, side.key)
-            .or_else(|| {
-                let masking = ConfigMasking::built_in();
-                let has_secret = |it| masking.finds_literal_secret(side.key.data_id(), it);
-                let is_masked =
-                    default == DefaultMasking::BuiltIn && side.version.is_some_and(has_secret);
-                is_masked.then_some(masking)
-            }),
+            .or_else(|| default.of(side.key.data_id(), side.version)),
         version: side.version,
     };
     ContentDiff { may_reveal, ..ContentDiff::new(&operand(before), &operand(after), comparison) }

@@ -13,7 +13,7 @@ use crate::codec::excerpt::limit_message;
 use crate::domain::clients::model::survey::HoldingGap;
 use crate::domain::config::masking::definitions::{KeyDefinition, definitions, key_id};
 use crate::domain::config::masking::view::HiddenReason;
-use crate::domain::config::masking::{NamespaceSecrets, RevealAuditor};
+use crate::domain::config::masking::{DefaultMasking, NamespaceSecrets, RevealAuditor};
 use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
@@ -121,6 +121,7 @@ pub(crate) fn list(
     QuerySnapshot { state }: &QuerySnapshot,
     HolderSurvey { mut groups, mut gaps }: HolderSurvey,
     reveal: Option<&RevealAuditor<'_>>,
+    default: DefaultMasking,
     timer: &PageTimer<'_>,
 ) -> ReceivedKeys {
     for group in &mut groups {
@@ -140,7 +141,7 @@ pub(crate) fn list(
                 gaps.insert(HoldingGap::Limit);
                 break;
             }
-            let (config, definitions) = read(state, key, *holding, reveal);
+            let (config, definitions) = read(state, key, *holding, reveal, default);
             received.push(ReceivedConfig { last_read_ms: last_reads.get(key).copied(), ..config });
             for it in definitions {
                 let texts = [key.as_str(), &it.name, &it.profile, &it.value];
@@ -165,6 +166,7 @@ fn read(
     key: &GroupKey,
     Holding { state: held, mode, version }: Holding,
     reveal: Option<&RevealAuditor<'_>>,
+    default: DefaultMasking,
 ) -> (ReceivedConfig, Vec<KeyDefinition>) {
     let mut config = ReceivedConfig {
         config: key.into(),
@@ -183,7 +185,9 @@ fn read(
         auditor.record(state, key);
         None
     } else {
-        NamespaceSecrets::load(state, key.namespace()).masking(key.group(), key.data_id())
+        let secrets = NamespaceSecrets::load(state, key.namespace());
+        let masking = secrets.masking(key.group(), key.data_id());
+        masking.or_else(|| default.of(key.data_id(), [&found.content]))
     };
     let parsed = definitions(key.data_id(), &found.content, masking.as_ref());
     config.revision = found.revision;

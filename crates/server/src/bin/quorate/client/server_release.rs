@@ -39,8 +39,13 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
+    ApiFeature::parameter("GET", "/quorate/v1/clients/keys", "mask"),
     ApiFeature::parameter("GET", "/quorate/v1/configs/diff", "mask"),
     ApiFeature::parameter("GET", "/quorate/v1/gray/release", "withBase"),
+    ApiFeature::parameter("GET", "/quorate/v1/configs/view", "mask"),
+    ApiFeature::parameter("GET", "/quorate/v1/history", "mask"),
+    ApiFeature::parameter("GET", "/quorate/v1/search", "mask"),
+    ApiFeature::parameter("POST", "/quorate/v1/search", "mask"),
     ApiFeature::parameter("GET", "/quorate/v1/rollouts/{id}", "mask"),
 ];
 

@@ -129,7 +129,7 @@ impl Needle {
     }
 
     /// Returns the first match at or after the offset `from`.
-    fn find(&self, text: &[u8], from: usize) -> Option<Range<usize>> {
+    pub(super) fn find(&self, text: &[u8], from: usize) -> Option<Range<usize>> {
         self.text.find_at(text, from).map(|found| found.range())
     }
 
@@ -248,7 +248,7 @@ pub(super) struct MatchedLines {
 /// A matching line, split around the match so that clients need no offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MatchedLine {
-    /// The line number, starting at 1, or `None` for a match in the data ID.
+    /// The line number, starting at 1, or `None` for a match in the data ID or an unknown line.
     pub(crate) number: Option<usize>,
     /// The column of the match in UTF-16 code units, starting at 1.
     pub(crate) column: usize,
@@ -260,7 +260,7 @@ pub(crate) struct MatchedLine {
 }
 
 impl MatchedLine {
-    fn new(number: Option<usize>, line: &[u8], found: Range<usize>) -> Self {
+    pub(super) fn new(number: Option<usize>, line: &[u8], found: Range<usize>) -> Self {
         let part = |range: Range<usize>| String::from_utf8_lossy(line.get(range).unwrap_or(&[]));
         let before = part(0..found.start);
         let rest = part(found.end..line.len());

@@ -3,16 +3,19 @@
 
 use std::sync::LazyLock;
 
+use quorate_core::content::ContentType;
 use regex::Regex;
 
 use super::detection::{Concealment, KnownStructure, detect};
 use super::embedded::has_secret;
+use super::names::has_secret_segment;
 use super::rules::SecretRules;
 use super::{ConfigMasking, ContentVersion};
 use crate::document::error::UnreadableContent;
 use crate::document::flat::{FlatContent, FlatValue};
 use crate::document::format::DocumentFormat;
 use crate::document::readers;
+use crate::document::text::{BOM, slice};
 
 /// A value that no name makes secret.
 const HARMLESS: &str = "false";
@@ -21,16 +24,54 @@ const HARMLESS: &str = "false";
 const REFERENCES: &str = r"(?:\$\{[^{}:]+:?\})+";
 
 impl ConfigMasking {
-    /// Returns whether content has a secret other than a placeholder without a default. Runs the
-    /// parser on the calling thread.
+    /// Returns whether content has a secret other than a placeholder without a default: in a value,
+    /// in a comment, or as the value of its data ID. Runs the parser on the calling thread.
     pub fn finds_literal_secret(&self, data_id: &str, version: &ContentVersion) -> bool {
         let Self::Values(rules) = self else { return true };
-        in_values(rules, data_id, version)
-            .unwrap_or_else(|_| has_secret(rules, &without_references(&version.text())))
+        is_named_secret(rules, data_id, version.content_type, &version.content)
+            || in_document(rules, data_id, version)
+                .unwrap_or_else(|_| in_text(rules, &version.text()))
     }
 }
 
-fn in_values(
+/// Returns whether the data ID is the key of a secret, and the content is its value. Seata stores
+/// `store.db.password` that way.
+pub(super) fn is_named_secret(
+    rules: &SecretRules,
+    data_id: &str,
+    kind: ContentType,
+    content: &[u8],
+) -> bool {
+    if DocumentFormat::of(data_id, ContentType::Text).is_some() || !has_secret_segment(data_id) {
+        return false;
+    }
+    let text = String::from_utf8_lossy(content);
+    let text = text.trim();
+    // An application such as `shop-auth` has a document under its own name.
+    let is_bracketed =
+        matches!(text.as_bytes(), [b'{', .., b'}'] | [b'[', .., b']'] | [b'<', .., b'>']);
+    let has_assignment = text.trim_end_matches('=').contains(['=', ':']);
+    let may_have_keys = text.contains('\n') || DocumentFormat::named(kind).is_some();
+    let is_document = is_bracketed || has_assignment && may_have_keys;
+    !text.is_empty() && !is_document && rules.is_secret(data_id, &without_references(text))
+}
+
+/// Examines text that no parser has split into keys and values.
+fn in_text(rules: &SecretRules, text: &str) -> bool {
+    // In XML, a closing tag and an empty element would look like assignments to their names.
+    static NO_VALUE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?:<[\w.:-]+>\s*)?</[\w.:-]+>").expect("a valid pattern"));
+    // In `<entry key="port" value="80"/>` and `<prop key="port">80`, the name is `port`.
+    static ENTRY: LazyLock<Regex> = LazyLock::new(|| {
+        let pattern = r#"\s(?:key|name)=["']([\w.-]+)["']\s*(?:value=|>\s*([^<\s]))"#;
+        Regex::new(pattern).expect("a valid pattern")
+    });
+    let text = ENTRY.replace_all(text, " ${1}=${2}");
+    let text = NO_VALUE.replace_all(&text, " ");
+    has_secret(rules, without_references(&text).trim_end())
+}
+
+fn in_document(
     rules: &SecretRules,
     data_id: &str,
     version: &ContentVersion,
@@ -44,7 +85,12 @@ fn in_values(
     let flat = FlatContent::new(&tree)?;
     let found = detect(rules, KnownStructure::of(data_id), &flat)?;
     let mut values = flat.values.iter().zip(found);
-    Ok(values.any(|(value, it)| !matches!(it, Concealment::Nothing) && is_literal(rules, value)))
+    if values.any(|(value, it)| !matches!(it, Concealment::Nothing) && is_literal(rules, value)) {
+        return Ok(true);
+    }
+    let text = version.text();
+    let text = text.trim_start_matches(BOM);
+    Ok(tree.comments.iter().any(|it| in_text(rules, slice(text, it.clone()))))
 }
 
 /// Returns whether a masked value is still secret without its references.
@@ -64,9 +110,7 @@ fn without_references(text: &str) -> String {
         Regex::new(&format!(r"(?:[\w.-]|{REFERENCES})*[:/]{REFERENCES}@")).expect("a valid pattern")
     });
     static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-        // The closing tag of an XML element would look like another assignment to its name.
-        let pattern = format!(r"(?:(?i:bearer) +)?{REFERENCES}(?:</[\w.:-]+>)?");
-        Regex::new(&pattern).expect("a valid pattern")
+        Regex::new(&format!(r"(?:(?i:bearer) +)?{REFERENCES}")).expect("a valid pattern")
     });
     let text = USER_INFO.replace_all(text, "");
     VALUE.replace_all(&text, HARMLESS).into_owned()
@@ -74,13 +118,19 @@ fn without_references(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_core::content::ContentType;
-
     use super::*;
+
+    fn check(content_type: ContentType, cases: &[(&str, &str, bool)]) {
+        for (data_id, text, expected) in cases {
+            let version = ContentVersion { content: (*text).to_owned().into(), content_type };
+            let found = ConfigMasking::built_in().finds_literal_secret(data_id, &version);
+            assert_eq!(found, *expected, "{data_id}: {text}");
+        }
+    }
 
     #[test]
     fn placeholder_is_secret_only_with_default() {
-        for (data_id, text, expected) in [
+        let cases = [
             ("a.yaml", "password: hunter2", true),
             ("a.yaml", "password: ${DB_PASSWORD:hunter2}", true),
             ("a.yaml", "password: hunter${SUFFIX}", true),
@@ -101,10 +151,66 @@ mod tests {
             ("notes", "hello", false),
             ("rules", r#"{"db": {"password": "hunter2"}}"#, true),
             ("rules", "[db]\npassword = hunter2", true),
-        ] {
-            let version = ContentVersion { content: text.into(), content_type: ContentType::Text };
-            let found = ConfigMasking::built_in().finds_literal_secret(data_id, &version);
-            assert_eq!(found, expected, "{text}");
-        }
+        ];
+        check(ContentType::Text, &cases);
+    }
+
+    #[test]
+    fn data_id_is_key_only_of_single_value() {
+        let cases = [
+            ("store.db.password", "Example-only-1", true),
+            ("store.db.password", "a=b:c\n", true),
+            ("db.password.0", "nacos", true),
+            ("seata.security.secretKey", "{noop}abc", true),
+            ("jwt.private-key", "MIIEvQIBADAN\nBgkqhkiG9w==\n", true),
+            ("store.db.password", "${DB_PASSWORD}", false),
+            ("store.db.password", "\n", false),
+            ("store.db.user", "seata", false),
+            ("store.publicKey", "MIIEvQIBADAN", false),
+            ("security.tokenValidityInMilliseconds", "1800000", false),
+            ("password-policy.yaml", "min-length: 8", false),
+            ("token-service.properties", "port=80", false),
+            ("token-service", "port=80", false),
+            ("db-password.yaml", "rotate: daily", false),
+            ("shop-auth", "port=80\nhost=a\n", false),
+            ("shop-auth", r#"[{"count": 5}]"#, false),
+        ];
+        check(ContentType::Text, &cases);
+        let typed = [("shop-auth", "port=80", false), ("store.db.password", "YWJj=", true)];
+        check(ContentType::Properties, &typed);
+    }
+
+    #[test]
+    fn comment_is_secret_only_with_value() {
+        let cases = [
+            ("a.yaml", "\u{feff}port: 80 # password: hunter2", true),
+            ("a.properties", "#db.password=hunter2\nport=80", true),
+            ("a.toml", "# url = 'mysql://app:hunter2@db/shop'\nport = 80", true),
+            ("a.json", "{/* \"token\": \"hunter2\" */ \"port\": 80}", true),
+            ("a.xml", "<a><!-- password=hunter2 --></a>", true),
+            ("a.yaml", "# The password is in the vault.\nport: 80", false),
+            ("a.yaml", "# password: ${DB_PASSWORD}\nport: 80", false),
+            ("a.properties", "#db.password= \n#db.user=app\nport=80", false),
+        ];
+        check(ContentType::Text, &cases);
+    }
+
+    #[test]
+    fn xml_entry_is_judged_by_its_name() {
+        let cases = [
+            ("a.xml", r#"<property name="db.password" value="hunter2"/>"#, true),
+            ("a.xml", r#"<property name="db.password">hunter2</property>"#, true),
+            ("a.xml", r#"<property name="password"><value>hunter2</value></property>"#, true),
+            ("a.xml", "<p><name>db.password</name>\n<value>hunter2</value></p>", true),
+            ("a.xml", "<db><password><![CDATA[hunter2]]></password></db>", true),
+            (
+                "a.xml",
+                r#"<map><entry key="port" value="80"/><prop key="host">a</prop></map>"#,
+                false,
+            ),
+            ("a.xml", r#"<property name="password" value="${db.password}"/>"#, false),
+            ("a.xml", "<db><password></password><token-ttl>30</token-ttl></db>", false),
+        ];
+        check(ContentType::Text, &cases);
     }
 }

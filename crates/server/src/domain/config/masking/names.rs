@@ -263,6 +263,18 @@ pub(super) fn secret_prefix(path: &str, value: &str) -> Option<usize> {
     (!is_setting && !is_log_level(&lowercase, value)).then_some(word.segment_end)
 }
 
+/// Returns whether a segment of a path ends in a word for a secret, as in `db.password.0`. In
+/// `token-service`, that word only describes something else.
+pub(super) fn has_secret_segment(path: &str) -> bool {
+    let lowercase = path.to_ascii_lowercase();
+    let mut words = split_words(path, &lowercase);
+    words.retain(|word| word.meaning != WordMeaning::Filler);
+    let segments = words.chunk_by(|a, b| a.segment_end == b.segment_end);
+    segments
+        .filter_map(|words| words.last())
+        .any(|word| matches!(word.meaning, WordMeaning::Secret | WordMeaning::SecretIfLast))
+}
+
 /// Returns the end of the segment that names a collection of secrets, whose keys may be secret too.
 fn secret_collection(path: &str, words: &[PathWord<'_>]) -> Option<usize> {
     let mut parents =

@@ -234,11 +234,14 @@ pub(crate) fn view(
     caller: &Caller,
     key: &Allowed<Masked, GroupKey>,
     selector: &VersionSelector,
+    default: DefaultMasking,
 ) -> Result<VersionView, VersionError> {
     let key = &**key;
     let found = find(state, key, selector)?.ok_or_else(|| VersionError::NoConfig(key.clone()))?;
-    let secrets = NamespaceSecrets::load(state, key.namespace());
-    let Some(masking) = secrets.masking_for(caller, key) else { return Ok(found.into_unmasked()) };
+    let masking = NamespaceSecrets::load(state, key.namespace()).masking_for(caller, key);
+    let Some(masking) = masking.or_else(|| default.of(key.data_id(), [&found.content])) else {
+        return Ok(found.into_unmasked());
+    };
     let masked = masking.view(key.data_id(), &found.content);
     let may_reveal = caller.can(key, Action::Read);
     Ok(VersionView {

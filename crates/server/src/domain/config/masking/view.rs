@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::detection::{Concealment, KnownStructure, detect, is_distinctive};
+use super::disclosure::is_named_secret;
 use super::embedded::CredentialUrl;
 use super::rules::SecretRules;
 use crate::codec::line_column;
@@ -142,6 +143,10 @@ impl MaskedView {
         kind: ContentType,
         content: &[u8],
     ) -> Self {
+        // As properties, such a secret would be shown as a name.
+        if is_named_secret(rules, data_id, kind, content) {
+            return Self::hide(HiddenReason::Unparsable, content);
+        }
         let structure = KnownStructure::of(data_id);
         match Self::parse(rules, structure, DocumentFormat::of(data_id, kind), content) {
             Ok(view) => view,

@@ -17,12 +17,12 @@ use crate::document::merge::{MergeFailure, copy_keys};
 use crate::document::profiles::ProfileKey;
 use crate::document::readers;
 use crate::document::text::slice;
-use crate::domain::config::masking::ContentDiff;
 use crate::domain::config::masking::detection::KnownStructure;
 use crate::domain::config::masking::rules::SecretRules;
 use crate::domain::config::masking::view::{
     HiddenReason, MaskedView, PLACEHOLDER, SecretComparison,
 };
+use crate::domain::config::masking::{ContentDiff, ContentVersion, DefaultMasking};
 
 /// Maximum length of a value in a plan.
 const MAX_VALUE_CHARS: usize = 16 << 10;
@@ -261,7 +261,15 @@ impl TextComparison<'_> {
     fn diff(&self, sides: &[ComparedSide; 2], content: &str) -> ContentDiff {
         let is_masked = match self.visibility {
             PlanVisibility::Masked => true,
-            PlanVisibility::Unrestricted => sides.iter().any(|it| it.view.has_secrets()),
+            PlanVisibility::Unrestricted => {
+                // A view does not mark the secrets in comments.
+                let content_type = self.format.content_type();
+                let result = ContentVersion { content: content.to_owned().into(), content_type };
+                let target = self.target.unwrap_or_default().to_owned();
+                let target = ContentVersion { content: target.into(), content_type };
+                sides.iter().any(|it| it.view.has_secrets())
+                    || DefaultMasking::BuiltIn.of("", [&target, &result]).is_some()
+            }
             PlanVisibility::Revealed => false,
         };
         let (before, after) = if is_masked {

@@ -124,12 +124,14 @@ pub(crate) async fn keys(request: NativeRequest) -> NativeResult<Json<ReceivedKe
         ..ClientFilter::default()
     };
     let actor = parameters.is_reveal()?.then(|| request.actor());
+    let default = parameters.default_masking()?;
     let holders = clients::find_holders(&app.node, request.caller(), filter).await;
     let holders = holders.map_err(survey_failed)?;
     let state = request.snapshot();
     let listed = app.scan_documents(move |app, cancellation| {
         let auditor = actor.map(|actor| RevealAuditor { audit: &app.audit, actor });
-        received_keys::list(&state, holders, auditor.as_ref(), &PageTimer::start(cancellation))
+        let timer = PageTimer::start(cancellation);
+        received_keys::list(&state, holders, auditor.as_ref(), default, &timer)
     });
     let overloaded = |incomplete| ReceivedKeys { incomplete, ..ReceivedKeys::default() };
     let listed = or_incomplete(listed.await, overloaded)?;
@@ -163,6 +165,7 @@ pub(crate) mod docs {
         .param(Param::text("application", "Text in the application name"))
         .param(Param::text("namespace", "Selects only the clients that use this namespace"))
         .param(Param::reveal())
+        .param(Param::mask())
         .response(200, "The keys of the running clients, with their secrets masked")
     }
 }

@@ -18,7 +18,7 @@ use crate::auth::{Allowed, Caller, Masked, Read};
 use crate::document::key_name::KeyName;
 use crate::domain::config::history::{self, HistoryFilter, LoadedEntry};
 use crate::domain::config::key_history::{self, TouchQuery, TouchedKeys, UnknownKeys};
-use crate::domain::config::masking::RevealAuditor;
+use crate::domain::config::masking::{DefaultMasking, RevealAuditor};
 use crate::domain::config::restore::past_state::{PastVersion, UnknownReason, version_at};
 use crate::domain::config::search::TextMatcher;
 use crate::domain::operation::config_kind::ConfigKind;
@@ -114,6 +114,7 @@ struct KeyListing {
     config: Option<Allowed<Masked, GroupKey>>,
     only: Option<KeyName>,
     revealer: Option<Actor>,
+    default: DefaultMasking,
 }
 
 impl KeyListing {
@@ -135,7 +136,8 @@ impl KeyListing {
             caller.authorize::<Read, _>(key.clone())?;
         }
         let config = key.map(|key| caller.authorize_masked(key)).transpose()?;
-        Ok(Some(Self { caller, config, only, revealer }))
+        let default = parameters.default_masking()?;
+        Ok(Some(Self { caller, config, only, revealer, default }))
     }
 
     /// Adds the keys to each row, and ends the page early if that takes too long. Blocking.
@@ -149,7 +151,8 @@ impl KeyListing {
     ) -> HistoryList {
         let timer = PageTimer::start(cancellation);
         let auditor = self.revealer.map(|actor| RevealAuditor { audit, actor });
-        let mut query = TouchQuery::new(&self.caller, self.only.as_ref(), auditor.as_ref());
+        let mut query =
+            TouchQuery::new(&self.caller, self.only.as_ref(), auditor.as_ref(), self.default);
         for (row, (entry, _)) in std::mem::take(&mut list.records).into_iter().zip(entries) {
             let touched = query.compare(state, entry);
             if query.only.is_none()
@@ -258,6 +261,7 @@ pub(crate) mod docs {
              dataId without wildcards.",
         ))
         .param(Param::reveal())
+        .param(Param::mask())
         .param(Param::bounded(
             "limit",
             DEFAULT_AND_MAX_LIMIT,

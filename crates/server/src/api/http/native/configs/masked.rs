@@ -76,9 +76,10 @@ pub(crate) async fn view(request: NativeRequest) -> NativeResult<Json<ConfigView
             .await?
     } else {
         let key = caller.authorize_masked(key)?;
+        let default = parameters.default_masking()?;
         let view = request
             .app
-            .scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector));
+            .scan_documents(move |_, _| versions::view(&state, &caller, &key, &selector, default));
         view.await.map_err(scan_failed)?
     };
     let mut version = version.map_err(version_error)?;
@@ -150,6 +151,7 @@ pub(crate) mod docs {
         .params(Param::config_key())
         .param(Param::text("version", "current, history:ID or gray:NAME").default("current"))
         .param(Param::reveal())
+        .param(Param::mask())
         .param(
             Param::flag("sourceLines", "Also map a masked view's lines to the stored ones")
                 .default(false),

@@ -37,6 +37,7 @@ async fn find(request: &NativeRequest, text: &str) -> NativeResult<Json<MatchLis
         after: parameters.after()?,
         matches: parameters.number("limit", MATCH_LIMITS.0, MATCH_LIMITS.1)?,
         lines: parameters.number("lines", LINE_LIMITS.0, LINE_LIMITS.1)?,
+        default: parameters.default_masking()?,
     };
     let is_reveal = parameters.is_reveal()?;
     let found = request.app.scan_documents(move |app, cancellation| {
@@ -111,6 +112,7 @@ pub(crate) mod docs {
             )
             .default(false),
         )
+        .param(Param::mask())
         .param(Param::after())
         .response(
             200,

@@ -11,6 +11,7 @@ use quorate::domain::reports::received_keys::{
 
 use super::known_clients::state_name;
 use super::reach::{config_name, describe_gaps};
+use crate::cli::config::diff::masked_diff::masking_query;
 use crate::cli::context::CommandContext;
 use crate::client::response::Received;
 use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
@@ -19,7 +20,8 @@ use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
 const MAX_ADDRESSES: usize = 3;
 
 pub(super) async fn show(ctx: &CommandContext, client: &str, is_revealed: bool) -> Result<String> {
-    let query = format!("{}client={}&reveal={is_revealed}", ctx.namespace_query(), encoded(client));
+    let masking = masking_query(is_revealed);
+    let query = format!("{}client={}&{masking}", ctx.namespace_query(), encoded(client));
     let keys: Received<ReceivedKeys> =
         ctx.server.get_json(&format!("/quorate/v1/clients/keys?{query}")).await?;
     if keys.incomplete.contains(&HoldingGap::Overloaded) {

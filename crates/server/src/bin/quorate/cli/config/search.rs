@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result};
 use quorate::api::native_types::search::{MatchList, SearchMatch, SearchText};
 
+use super::diff::masked_diff::masking_query;
 use super::omissions;
 use crate::cli::args::data::parameter;
 use crate::cli::context::CommandContext;
@@ -73,14 +74,17 @@ impl SearchGaps {
 
 pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Result<String> {
     let group = ctx.group();
-    let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
+    let masking = masking_query(ctx.is_revealed);
     let filter = parameter("group", group.map(str::to_owned));
-    let path = format!("{ROUTE}?{}{filter}lines=100&{reveal}", ctx.namespace_query());
+    let path = format!("{ROUTE}?{}{filter}lines=100&{masking}&", ctx.namespace_query());
     let mut gaps = SearchGaps::default();
     let fetch = async |path: String| gaps.fetch(ctx, &path, text).await;
     let RowList { rows, is_truncated } =
         ctx.rows_from::<SearchMatch>(&path, limit, None, fetch).await?;
     gaps.print(ctx.is_revealed);
+    if rows.iter().any(|it| it.is_masked && it.r#match.is_empty()) {
+        print_error("note: some matches are in masked text; pass --reveal to show them");
+    }
     let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
     omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);
     Ok(ctx.format_rows(&rows, |rows| {

@@ -50,7 +50,7 @@ impl<A: Args + ApiCommand> ScopedArgs<A> {
 pub(in crate::cli) struct RevealArgs<A: Args> {
     #[command(flatten)]
     scoped: ScopedArgs<A>,
-    /// Show secrets in views, diffs and search results; this is audited
+    /// Show secrets in views, diffs and search results; audited if the namespace has masking rules
     #[arg(long, global = true, display_order = OUTPUT_ORDER + 2)]
     reveal: bool,
 }

@@ -130,7 +130,8 @@ async fn list(ctx: &CommandContext, args: RolloutListArgs) -> Result<String> {
 }
 
 async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String> {
-    let path = format!("{ROLLOUTS_PATH}/{id}?diff=true&reveal={is_revealed}");
+    let path =
+        format!("{ROLLOUTS_PATH}/{id}?diff=true&{}", masked_diff::masking_query(is_revealed));
     let rollout: Received<RolloutView> = ctx.server.get_json(&path).await?;
     if !rollout.state.has_ended() {
         ctx.note_change(ReachRequest::Rollout(id), false).await;

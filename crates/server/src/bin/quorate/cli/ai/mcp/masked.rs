@@ -1,4 +1,4 @@
-//! Masks the credentials of an MCP server if its documents are masked as configurations.
+//! Masks the credentials of an MCP server as in the configurations that store it.
 
 use anyhow::Result;
 use quorate::domain::config::masking::view::PLACEHOLDER;
@@ -64,7 +64,7 @@ pub(super) async fn apply_to_diff(
         let is_secret = |side: &str| match serde_json::from_str::<Value>(side) {
             Ok(value) => masking.apply(&mut json!({&path: value})),
             // An excerpt of an object may lack the names that make its values secret.
-            Err(_) if side.contains("\":") => masking.is_active(),
+            Err(_) if side.contains("\":") => masking.of(side.to_owned()).is_some(),
             Err(_) => masking.apply(&mut json!({&path: side})),
         };
         if !["before", "after"].into_iter().filter_map(text).any(is_secret) {

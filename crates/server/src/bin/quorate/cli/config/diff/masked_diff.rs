@@ -2,7 +2,7 @@
 //!
 //! The CLI masks content that it already has, such as a local file, with the server's rules and code.
 //! That keeps secrets out of terminals and CI logs. For users who may not read the content, the server
-//! masks it.
+//! masks it. In a namespace without rules, the built-in ones mask only content that has a secret.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use quorate::codec::form::encoded;
 use quorate::domain::config::masking::rules::SecretRules;
 use quorate::domain::config::masking::view::SecretComparison;
 use quorate::domain::config::masking::{
-    ConfigMasking, ContentDiff, ContentVersion, DiffOperand, NamespaceSecrets,
+    ConfigMasking, ContentDiff, ContentVersion, DefaultMasking, DiffOperand, NamespaceSecrets,
 };
 use quorate_core::content::ContentType;
 
@@ -137,6 +137,8 @@ impl CommandContext {
         if before.content == after.content {
             return Ok(String::new());
         }
+        let old = before.version();
+        let new = after.version();
         let mut old_masking = None;
         let mut new_masking = None;
         if self.is_revealed {
@@ -145,11 +147,12 @@ impl CommandContext {
                 self.audit_reveal(after.name).await?;
             }
         } else {
-            old_masking = self.masking(before.name).await?;
-            new_masking = self.masking(after.name).await?;
+            let default = DefaultMasking::BuiltIn;
+            old_masking =
+                self.masking(before.name).await?.or_else(|| default.of(&before.name.name, &old));
+            new_masking =
+                self.masking(after.name).await?.or_else(|| default.of(&after.name.name, &new));
         }
-        let old = before.version();
-        let new = after.version();
         let diff = ContentDiff::new(
             &DiffOperand {
                 data_id: &before.name.name,
@@ -172,14 +175,19 @@ impl CommandContext {
             [&after.name.namespace, &after.name.group, &after.name.name].map(|it| encoded(it));
         let path = format!(
             "/quorate/v1/configs/diff?{}&toNamespace={namespace}&toGroup={group}&toDataId={data_id}\
-             &from={}&to={}&reveal={}",
+             &from={}&to={}&{}",
             before.name.query("dataId"),
             before.version,
             after.version,
-            self.is_revealed
+            masking_query(self.is_revealed)
         );
         Ok(render(&self.server.get_json(&path).await?, before.label, after.label))
     }
+}
+
+/// Returns the query parameter for a route whose response shows content.
+pub(in crate::cli) const fn masking_query(is_revealed: bool) -> &'static str {
+    if is_revealed { "reveal=true" } else { "mask=built-in" }
 }
 
 /// Returns the unified diff, and a remark about any change that it cannot show.
@@ -196,7 +204,8 @@ pub(in crate::cli::config) async fn view(
     id: Option<u64>,
 ) -> Result<String> {
     let version = id.map_or_else(|| "current".to_owned(), |id| format!("history:{id}"));
-    let query = format!("{}&version={version}&reveal={}", name.query("dataId"), ctx.is_revealed);
+    let masking = masking_query(ctx.is_revealed);
+    let query = format!("{}&version={version}&{masking}", name.query("dataId"));
     let view: Received<ConfigView> =
         ctx.server.get_json(&format!("/quorate/v1/configs/view?{query}")).await?;
     if let Some(reason) = view.version.hidden {

@@ -9,6 +9,7 @@ use quorate::domain::config::key_history::{
 };
 
 use super::config_of;
+use crate::cli::config::diff::masked_diff::masking_query;
 use crate::cli::context::CommandContext;
 use crate::cli::context::paging::RowList;
 use crate::client::resource_name::ResourceName;
@@ -121,7 +122,7 @@ struct FetchedHistory {
 }
 
 async fn fetch(ctx: &CommandContext, query: &str, limit: usize) -> Result<FetchedHistory> {
-    let path = format!("/quorate/v1/history?{query}&reveal={}&", ctx.is_revealed);
+    let path = format!("/quorate/v1/history?{query}&{}&", masking_query(ctx.is_revealed));
     let mut oldest = None;
     let mut uncompared = 0;
     let mut skipped = SkippedChanges::default();

@@ -15,6 +15,8 @@ export type GrayRelease = ConfigKey &
 export interface GrayVersion extends GrayRelease {
   content: string;
   encryptedDataKey: string;
+  /** The formal version at the release's start, if it was requested. */
+  base: Schemas["GrayContent"]["base"];
 }
 
 function toRelease({ dataId, addresses, tag, labels, ...same }: Schemas["GrayRelease"]): GrayRelease {
@@ -58,11 +60,12 @@ export async function getGrayVersion(
   key: ConfigKey,
   name: string,
   signal?: AbortSignal,
+  withBase?: boolean,
 ): Promise<GrayVersion | undefined> {
   try {
-    const params = { ...keyParams(key), name };
+    const params = { ...keyParams(key), name, withBase };
     const wire = await requestJson("GET", `${LIST}/release`, { params, signal });
-    return { ...toRelease(wire), content: wire.content, encryptedDataKey: wire.encryptedDataKey };
+    return { ...toRelease(wire), content: wire.content, encryptedDataKey: wire.encryptedDataKey, base: wire.base };
   } catch (error) {
     if (isNotFound(error)) return undefined;
     throw error;

@@ -133,6 +133,10 @@ export const PUBLISHING = {
     "Publishes the gray version to all clients and stops this gray release.",
     "将灰度版本发布给所有客户端，并停止此灰度发布。",
   ],
+  grayBaseUnknown: [
+    "Promoting would overwrite later changes that the history no longer has. Publish content that has both changes, and stop the gray release.",
+    "全量发布会覆盖历史中已没有的修改。请手动合并后发布。",
+  ],
   grayPromoted: ["Promoted the gray release of {name} in {namespace}.", "已在 {namespace} 全量发布 {name}。"],
   grayPromotedNotStopped: [
     "The version was published, but the gray release could not be stopped. Stop it manually. {reason}",

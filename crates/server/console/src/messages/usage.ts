@@ -37,9 +37,10 @@ export const USAGE = {
     "这些配置在此期间没有被客户端读取或监听。近期修改过的配置不会列出。",
   ],
   unusedInconclusive: [
-    "The records for this period are incomplete, so these configurations may be new or still in use.",
-    "该时间段的记录不完整，这些配置可能是新建的，或仍在使用。",
+    "The records for this period are incomplete, so a list could include configurations that are new or still in use.",
+    "该时间段的记录不完整，结果可能包含新建或仍在使用的配置。",
   ],
+  unusedShow: ["Show anyway", "仍然显示"],
   unusedPartial: [
     "Configurations that you cannot read are not listed, even with masked read permission.",
     "未列出没有读权限的配置。",

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Config, getConfig } from "../../api/configs.ts";
+import { type Config, type ConfigVersion, getConfig } from "../../api/configs.ts";
 import {
   getGrayVersion,
   type GrayRelease,
@@ -11,6 +11,7 @@ import {
   type GrayVersion,
   stopGrayRelease,
 } from "../../api/gray.ts";
+import { getHistoryRecord } from "../../api/history.ts";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -28,7 +29,6 @@ import { checkUnchanged, type Proposal } from "./proposal.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReviewDialog } from "./publish_review.tsx";
-import { versionAtGrayStart } from "./versions.ts";
 
 const MAX_NAMED_ADDRESSES = 6;
 
@@ -60,15 +60,26 @@ const releaseFacts = (release: GrayRelease) => [
   { label: t("grayClients"), value: <TargetLabel target={release.target} /> },
 ];
 
-async function loadGrayVersion(release: GrayRelease, signal?: AbortSignal): Promise<GrayVersion> {
-  const version = await getGrayVersion(release, release.name, signal);
+async function loadGrayVersion(release: GrayRelease, signal?: AbortSignal, withBase?: boolean): Promise<GrayVersion> {
+  const version = await getGrayVersion(release, release.name, signal, withBase);
   if (version === undefined) throw new Error(t("grayChanged"));
   return version;
 }
 
+/** Returns the version that was live when a gray release started, or `undefined` if there was none or it expired. */
+async function versionAtStart(gray: GrayVersion, live: Config | undefined): Promise<ConfigVersion | undefined> {
+  const version = gray.base?.version;
+  if (version?.status === "current") return live;
+  return version?.historyId === undefined ? undefined : await getHistoryRecord(gray, version.historyId);
+}
+
+/** Returns whether a promotion would overwrite changes that cannot be merged, because the history lacks their base. */
+const losesUnknownChanges = ({ base }: GrayVersion): boolean =>
+  Boolean(base?.overwrittenRevision) && (base?.version.status === "trimmed" || base?.version.status === "unreadable");
+
 /** Returns the gray content, based on the version at its start so that later publishes are merged and not reverted. */
 async function promotionDraft(gray: GrayVersion, live: Config | undefined): Promise<Draft> {
-  const start = await versionAtGrayStart(gray, live);
+  const start = await versionAtStart(gray, live);
   const { content, encryptedDataKey } = gray;
   const origin = start && versionOf(start);
   const draft = { ...versionOf(start ?? live ?? EMPTY_VERSION), content, encryptedDataKey, origin };
@@ -82,8 +93,12 @@ async function promotionDraft(gray: GrayVersion, live: Config | undefined): Prom
   return draft;
 }
 
-async function loadProposal(kind: "promote" | "editGray", release: GrayRelease): Promise<Proposal> {
-  const [gray, live] = await Promise.all([loadGrayVersion(release), getConfig(release)]);
+type GrayProposal = Proposal & { release: GrayVersion };
+
+async function loadProposal(kind: "promote" | "editGray", release: GrayRelease): Promise<GrayProposal> {
+  // If the base is the current version, it is also this earlier read of it.
+  const live = await getConfig(release);
+  const gray = await loadGrayVersion(release, undefined, kind === "promote");
   const { content, encryptedDataKey } = gray;
   const draft =
     kind === "promote"
@@ -154,6 +169,23 @@ function StopDialog({ release, onStopped, onClose }: DialogProps & { onStopped: 
   );
 }
 
+function UnknownBaseDialog({ release, onForce, onClose }: DialogProps & { onForce: () => void }): JSX.Element {
+  const names = { name: release.id, namespace: namespaceName(release.namespace) };
+  return (
+    <Dialog title={t("grayPromoteTitle", names)} onClose={onClose}>
+      <p class="body">{t("grayBaseUnknown")}</p>
+      <footer>
+        <button type="button" class="button" onClick={onClose}>
+          {t("cancel")}
+        </button>
+        <button type="button" class="button danger" onClick={onForce}>
+          {t("actAnyway", { action: t("grayPromote") })}
+        </button>
+      </footer>
+    </Dialog>
+  );
+}
+
 export interface GrayActions {
   open: (action: "diff" | "editGray" | "promote" | "stop", release: GrayRelease) => void;
   /** The open dialog, which the caller renders. */
@@ -176,7 +208,11 @@ export function useGrayActions(onChanged: () => void): GrayActions {
           onClose={close}
         />,
       );
-    loadProposal(action, release).then(review, showError);
+    const check = (proposal: GrayProposal) =>
+      losesUnknownChanges(proposal.release)
+        ? setDialog(<UnknownBaseDialog release={release} onForce={() => review(proposal)} onClose={close} />)
+        : review(proposal);
+    loadProposal(action, release).then(check, showError);
   };
   return { open, dialog };
 }

@@ -181,6 +181,9 @@ export function ConfigsPage(): JSX.Element {
   const isReversed = queryParam("order") !== "";
   const [name, tag, unused] = [queryParam("q"), queryParam("tag"), queryParam("unused")];
   const filter = { namespace: ns, name, tag, unused, kind: shownKinds(), sort, isReversed };
+  const [forcedPeriod, setForcedPeriod] = useState("");
+  const isForced = forcedPeriod === unused;
+  const isRefused = (it: UnusedBasis | undefined) => it?.isConclusive === false && !isForced;
   const registry = useQuery((signal) => findConfigs({ namespace: ns, kind: ONLY_REGISTRY }, 0, 1, signal), [ns]);
   const documents = registry.data?.total ?? 0;
   const isFiltered = name + tag + unused !== "";
@@ -274,7 +277,7 @@ export function ConfigsPage(): JSX.Element {
       {deleted.length > 0 && (
         <DeleteDialog configs={deleted} onDeleted={clearSelection} onClose={() => setDeleted([])} />
       )}
-      {basis && <UnusedNotice basis={basis} />}
+      {basis && <UnusedNotice basis={basis} onForce={isRefused(basis) ? () => setForcedPeriod(unused) : undefined} />}
       <VirtualTable
         class="config-list"
         label={t("navConfigs")}
@@ -291,17 +294,17 @@ export function ConfigsPage(): JSX.Element {
         isReversed={isReversed}
         onSort={sortBy}
         picking={rowSelection(filter, selected, total ?? 0)}
-        listKey={JSON.stringify(filter)}
+        listKey={JSON.stringify([filter, isForced])}
         generation={generation}
         find={async (index, size, signal) => {
           const found = await findConfigs(filter, index, size, signal);
           refreshSelection(found.items);
           setBasis(found.unused);
-          return found;
+          return isRefused(found.unused) ? { total: 0, items: [] } : found;
         }}
         row={(row) => cells(row, () => setDeleted([row]))}
         onFound={setTotal}
-        empty={isFiltered ? noResults : <EmptyNamespace mayWrite={mayWrite} />}
+        empty={isRefused(basis) ? <></> : isFiltered ? noResults : <EmptyNamespace mayWrite={mayWrite} />}
       />
     </Page>
   );

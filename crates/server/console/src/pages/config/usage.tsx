@@ -53,13 +53,19 @@ export function UnusedSelect(): JSX.Element {
   );
 }
 
-export function UnusedNotice({ basis }: { basis: UnusedBasis }): JSX.Element {
+/** `onForce` shows the rows of an inconclusive list, and is absent once they are shown. */
+export function UnusedNotice({ basis, onForce }: { basis: UnusedBasis; onForce: (() => void) | undefined }): JSX.Element {
   return (
     <>
       <IncompleteResults unreachableNodes={basis.silentNodes} />
       <Alert tone={basis.isConclusive ? "info" : "warn"}>
         {t(basis.isConclusive ? "unusedConclusive" : "unusedInconclusive")} {observationText(basis)}
-        {basis.isPartial && ` ${t("unusedPartial")}`}
+        {basis.isPartial && ` ${t("unusedPartial")}`}{" "}
+        {onForce && (
+          <button type="button" class="link" onClick={onForce}>
+            {t("unusedShow")}
+          </button>
+        )}
       </Alert>
     </>
   );

@@ -2,8 +2,8 @@
 // that it wrote is in the next record or is live. History lists are ordered newest first.
 
 import type { Config, ConfigKey, ConfigVersion } from "../../api/configs.ts";
-import { getGrayVersion, type GrayRelease } from "../../api/gray.ts";
-import { type Change, getHistoryRecord, listHistory } from "../../api/history.ts";
+import { getGrayVersion } from "../../api/gray.ts";
+import { type Change, getHistoryRecord } from "../../api/history.ts";
 import type { VersionName } from "../../api/masking.ts";
 import { EMPTY_VERSION } from "../../drafts.ts";
 
@@ -52,25 +52,6 @@ async function readVersion(
   if (name.startsWith("history:")) return getHistoryRecord(key, Number(id), signal);
   const gray = await getGrayVersion(key, id, signal);
   return gray && { ...EMPTY_VERSION, content: gray.content, encryptedDataKey: gray.encryptedDataKey };
-}
-
-/** Returns the version that was live when a gray release started, or `undefined` if there was none or it expired. */
-export async function versionAtGrayStart(
-  release: GrayRelease,
-  live: Config | undefined,
-): Promise<ConfigVersion | undefined> {
-  const { namespace, group, id, name } = release;
-  const all: Change[] = [];
-  let after: string | undefined;
-  do {
-    const { items, next } = await listHistory({ namespace, group, id }, after);
-    all.push(...items);
-    // Editing or widening a release does not merge later publishes into it, so only its start counts.
-    const start = all.findIndex((it) => it.grayName === name && it.operation === "created");
-    if (start >= 0) return readVersion(release, liveAfter(all, start), live);
-    after = next ?? undefined;
-  } while (after !== undefined);
-  return undefined;
 }
 
 export interface Version {

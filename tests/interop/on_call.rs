@@ -136,7 +136,7 @@ async fn check_incidents(sdk: Client, version: &str) {
 
     site.expect("service subscribers prod/G/vets", &["ledger*127.0.4.2"]).await;
     site.expect("config readers prod/G/startup.yml", &["vets*127.0.4.1"]).await;
-    let unused = site.expect("config list -n prod --unused 30d", &["unread.yml"]).await;
+    let unused = site.expect("config list -n prod --unused 30d --force", &["unread.yml"]).await;
     assert!(!unused.contains("startup.yml"), "{unused}");
     site.expect(&format!("client list --sdk {version}"), &["127.0.4.1", "127.0.4.2"]).await;
     site.expect("client show 127.0.4.1", &["vets.yml", version]).await;

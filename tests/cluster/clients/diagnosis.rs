@@ -89,7 +89,7 @@ async fn connections_on_all_nodes_form_diagnosed_clients() {
         &admin_ok(&auth.cluster, &["client", "list"]).await,
         &["1 node did not respond"],
     );
-    let unused = admin_ok(&auth.cluster, &["config", "list", "--unused", "1s"]).await;
+    let unused = admin_ok(&auth.cluster, &["config", "list", "--unused", "1s", "--force"]).await;
     assert_contains(&unused, &["1 node did not respond", "the records are incomplete"]);
 }
 

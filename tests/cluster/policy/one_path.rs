@@ -2,13 +2,14 @@
 //! changes nothing, and one command undoes the change.
 //!
 //! Each test starts one node, and runs each of its cases in a new namespace. [`table`] combines all
-//! [`commands`] with all [`conditions`].
+//! [`commands`] with all [`conditions`], and [`mistakes`] combines them with the recognized mistakes.
 
 mod abort_rollouts;
 mod commands;
 mod conditions;
 mod dry_run_api;
 mod fixture;
+mod mistakes;
 mod printed_commands;
 pub(crate) mod shell;
 mod table;

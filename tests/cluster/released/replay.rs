@@ -25,6 +25,10 @@ const SERVER: &str = "server";
 /// The commands of this CLI that need a route that the last release lacks.
 const NEEDS_NEW_ROUTE: [&str; 2] = ["namespace unfreeze", "service update"];
 
+/// The recorded steps whose default has changed, each with the arguments that keep its result.
+const CHANGED_DEFAULTS: [(&str, &str); 1] =
+    [("config promote dev/G/db.yaml --to prod --dry-run", "--key timeout")];
+
 /// The paths of the programs that run the steps.
 #[derive(Clone)]
 pub(super) struct Binaries {
@@ -111,7 +115,11 @@ impl Replay {
         let release = self.release.file_name().unwrap().display().to_string();
         for step in steps(&self.release.join(name)) {
             let place = format!("{release}/{name}: {}", step.command);
-            let words: Vec<String> = step.command.split(' ').map(|it| self.expand(it)).collect();
+            let changed = CHANGED_DEFAULTS.into_iter().filter(|it| it.0 == step.command);
+            let added =
+                changed.filter(|_| self.binaries.cli == QUORATE).flat_map(|it| it.1.split(' '));
+            let words = step.command.split(' ').chain(added);
+            let words: Vec<String> = words.map(|it| self.expand(it)).collect();
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             println!("{place}");
             match step.result {

@@ -58,6 +58,20 @@ test("promotion merges versions that were published during the gray release, als
   await end();
 });
 
+test("a promotion over changes that the history has lost must be forced", async () => {
+  const { page, dialog, clients, end } = await prepareRelease("lost.txt", "gray");
+  await confirm(dialog, "Start gray release");
+  await clients[0].has("gray");
+  for (let version = 0; version < 101; version++) await publishTheirs("lost.txt", `version ${version}`);
+  await button(page, "Promote").click();
+  await page.getByText("that the history no longer has").waitFor();
+  assert.equal((await world.live("lost.txt")).content, "version 100");
+  await button(page, "Promote anyway").click();
+  await confirm(dialog, "Overwrite");
+  await clients[1].has("gray");
+  await end();
+});
+
 test("a gray release does not start after an unreviewed concurrent publish", async () => {
   const { dialog, clients, end } = await prepareRelease("unseen.txt", "a: mine\nb: 1\n");
   await publishTheirs("unseen.txt", "a: 1\nb: theirs\n");

@@ -132,6 +132,7 @@ test("only a user who may not read the whole scope is told that results may be p
     for (const user of ["team", undefined]) {
       const { page, close } = await (user ? enterAs(world, user, path) : world.enter(path));
       if (path === "/console/search") await searchBox(page).fill("password");
+      else await page.getByRole("button", { name: "Show anyway" }).click();
       await page.getByRole("link", { name: /\.yaml/ }).first().waitFor();
       assert.equal(await page.getByText("Configurations that you cannot read").count(), user ? 1 : 0, path);
       await close();

@@ -41,12 +41,14 @@ test("a bulk delete lists the used configs first", async () => {
   await close();
 });
 
-test("the unused filter warns about a short observation", async () => {
+test("the unused filter lists nothing after a short observation, unless forced", async () => {
   const { page, close } = await world.enter("/console/configs");
   await page.getByLabel("Usage").selectOption("30d");
   await page.getByText(/records for this period are incomplete.*Observation began/).waitFor();
-  await page.getByRole("link", { name: "billing.txt" }).waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "abandoned.txt" }).waitFor({ state: "detached" });
+  await button(page, "Show anyway").click();
   await page.getByRole("link", { name: "abandoned.txt" }).waitFor();
+  assert.equal(await page.getByRole("link", { name: "billing.txt" }).count(), 0);
   await close();
 });
 

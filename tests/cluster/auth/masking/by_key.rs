@@ -165,9 +165,9 @@ async fn namespaces_are_compared_with_their_profile_files_paired() {
     let output = masked.cli("nacos", promote).await;
     let advice =
         ": quorate config promote dev/k/orders-dev.yaml p1/k/orders-prod.yaml --key size --server ";
-    assert!(
-        output.stderr.contains(advice) && output.stdout.contains("created p1/k/orders-dev.yaml"),
-        "{output:#?}"
-    );
-    assert!(!masked.cli("nacos", promote).await.stderr.contains("orders-prod"));
+    assert!(output.code == Some(1) && output.stderr.contains(advice), "{output:#?}");
+    let named = promote.replace("--to p1", "p1/k/orders-dev.yaml");
+    let created = masked.cli("nacos", &named).await.expect_success();
+    assert!(created.contains("created p1/k/orders-dev.yaml"), "{created}");
+    masked.cli("nacos", promote).await.expect_success();
 }

@@ -33,7 +33,7 @@ async fn note_about_unreadable_configs_depends_only_on_permissions() {
     let admin = masked.token("nacos");
     let viewer = masked.token("viewer");
     let replace = "config replace old new --dry-run";
-    let unused = "config list --unused 1d";
+    let unused = "config list --unused 1d --force";
     let cases = [
         (admin, "config search old", "", false),
         (admin, replace, " -n public", false),

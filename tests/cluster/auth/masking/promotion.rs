@@ -34,17 +34,21 @@ async fn promotion_keeps_target_values_and_obeys_policy() {
     masked.put("tenant=prod&group=g&dataId=db.yml&desc=kept", &before).await;
 
     masked.assert_prints("config diff g/db.yml --from dev --to prod", "+db.url = prod").await;
-    masked.assert_prints(&format!("{PROMOTE} --dry-run"), "+db.pool = 5").await;
+    masked.assert_prints(&format!("{PROMOTE} --key db.pool --dry-run"), "+db.pool = 5").await;
     masked.assert_prints(&format!("{PROMOTE} --key typo"), "no key matches \"typo\"").await;
     assert_eq!(masked.stored("prod/g/db.yml").await, before);
-    masked.assert_prints(&format!("{PROMOTE} --note pool"), "left out 2 secrets").await;
+    masked
+        .assert_prints(&format!("{PROMOTE} --key db.pool --note pool"), "left out 2 secrets")
+        .await;
     let after = before.replace("own:", "    pool: 5\nown:");
     assert_eq!(masked.stored("prod/g/db.yml").await, after);
-    masked.assert_prints(PROMOTE, "prod/g/db.yml is unchanged").await;
+    masked.assert_prints(&format!("{PROMOTE} --key db.pool"), "prod/g/db.yml is unchanged").await;
     masked.assert_prints("config history prod/g/db.yml", "pool").await;
     masked.assert_prints("config list -n prod --json", "kept").await;
 
-    masked.assert_prints("config promote dev/g/db.yml --to new", "created new/g/db.yml").await;
+    masked
+        .assert_prints("config promote dev/g/db.yml --to new --all", "created new/g/db.yml")
+        .await;
     assert_eq!(masked.stored("new/g/db.yml").await, "db:\n  url: dev\n  pool: 5\n");
     check_read_permission_is_required(&masked).await;
     check_whole_copies(&masked).await;
@@ -63,7 +67,7 @@ async fn promotion_keeps_target_values_and_obeys_policy() {
     assert_eq!(masked.stored("prod/g/db.yml").await, after);
 
     assert!(masked.reveals().await.is_empty());
-    let revealed = masked.cli("nacos", &format!("{PROMOTE} --dry-run --reveal")).await;
+    let revealed = masked.cli("nacos", &format!("{PROMOTE} --all --dry-run --reveal")).await;
     assert!(revealed.stdout.contains(MARKER), "{revealed:?}");
     assert_eq!(masked.reveals().await.len(), 2);
 }
@@ -85,7 +89,7 @@ async fn check_warnings_and_hints(masked: &MaskedCluster) {
     masked.put("tenant=prod&group=g&dataId=own.yml", "a: 9\n").await;
     masked.put("tenant=dev&group=g&dataId=maven.yml", "a: 1\nv: @project.version@\n").await;
     for (command, expected) in [
-        ("promote g/own.yml", "adding \"A\" may override"),
+        ("promote g/own.yml --key A --dry-run", "adding \"A\" may override"),
         ("copy g/own.yml --dry-run", "does not mask secret \"monkey\""),
         ("promote g/own.yml --key monkey", "does not mask secret \"monkey\""),
         ("promote g/maven.yml", "syntax error at line 2"),
@@ -108,7 +112,7 @@ async fn check_whole_copies(masked: &MaskedCluster) {
     }
     masked.assert_prints("config get new/g/cipher-a.yml --json", "k3y").await;
     masked.put("tenant=new&group=g&dataId=view.txt", "a = <quorate:masked>").await;
-    masked.assert_prints("config copy new/g/view.txt --to prod", "instead of a real value").await;
+    masked.assert_prints("config copy new/g/view.txt --to prod", "--force").await;
     let copy = "config copy dev/g/db.yml new/g/db.yml";
     masked.assert_prints(copy, "pass --overwrite").await;
     masked.assert_prints(&format!("{copy} --overwrite"), "secret \"db.password\"").await;

@@ -80,7 +80,10 @@ async fn replacement_is_one_change_that_its_printed_command_undoes() {
         "1 configuration not searched",
         "2 configurations would change",
     ];
-    let output = masked.expect_output("nacos", &format!("{COMMAND} --dry-run"), 0, &plan).await;
+    let refused = masked.expect_output("nacos", COMMAND, 1, &plan[..5]).await;
+    assert!(refused.stderr.contains("would stay in 4 places"), "{refused:#?}");
+    let line = format!("{COMMAND} --dry-run --force");
+    let output = masked.expect_output("nacos", &line, 0, &plan).await;
     assert!(!output.stderr.contains("lacks") && !output.stderr.contains("--all"), "{output:#?}");
     masked.expect_version("1").await;
 
@@ -88,7 +91,7 @@ async fn replacement_is_one_change_that_its_printed_command_undoes() {
     std::fs::write(home.path().join("old"), "\u{feff}Zx9marker1\r\n").unwrap();
     std::fs::write(home.path().join("new"), "Zx9marker2\n").unwrap();
     let line = format!(
-        "config replace -n dev --old-file {0}/old --new-file {0}/new --note why",
+        "config replace -n dev --old-file {0}/old --new-file {0}/new --note why --force",
         home.path().display()
     );
     let output = masked.expect_output("dev", &line, 0, &["updated 2 configurations"]).await;
@@ -100,19 +103,49 @@ async fn replacement_is_one_change_that_its_printed_command_undoes() {
 }
 
 #[tokio::test]
+async fn replacement_stops_only_if_the_old_value_would_stay() {
+    let masked = MaskedCluster::start().await;
+    let kept = "long: Zx9marker10\ntwice: aZx9marker1 Zx9marker1b\n";
+    masked.store("dev/k/a.yaml", &format!("db.password: Zx9marker1\n{kept}")).await;
+    masked.store("dev/k/b.txt", "Zx9marker12").await;
+    masked.store("dev/k/a.yaml&tag=t", kept).await;
+    masked.expect_output("dev", &format!("{COMMAND} --dry-run"), 0, &["not changed"]).await;
+
+    for (name, content, stops_with_key) in [
+        ("url.yaml", "url: u:Zx9marker1@h", false),
+        ("shell.yaml", "default: ${PASSWORD:-Zx9marker1}", false),
+        ("twice.yaml", "urls: Zx9marker10,Zx9marker1", false),
+        ("text.txt", "password=Zx9marker1", false),
+        ("below.yaml", "db.url: u:Zx9marker1@h", true),
+        ("broken.yaml", "db: [Zx9marker1", true),
+        ("gray.yaml&tag=t", "db.password: Zx9marker1", true),
+    ] {
+        let stored = format!("dev/k/{name}");
+        masked.store(&stored, content).await;
+        let file = stored.split('&').next().unwrap();
+        masked.expect_output("dev", COMMAND, 1, &["would stay in 1 place", file, "--force"]).await;
+        let limited = format!("{COMMAND} --key db --dry-run");
+        masked.expect_output("dev", &limited, stops_with_key.into(), &[file]).await;
+        masked.store(&stored, "a: 1").await;
+    }
+    masked.expect_output("dev", COMMAND, 0, &["updated 1 configuration"]).await;
+}
+
+#[tokio::test]
 #[ignore = "system: needs script for a terminal"]
 async fn replacement_changes_nothing_that_was_not_reviewed() {
     let masked = MaskedCluster::with_files().await;
     let server = masked.auth.cluster.client(0).address().to_string();
     let variables = [("QUORATE_SERVER", &*server), ("QUORATE_TOKEN", masked.token("dev"))];
-    assert!(!on_terminal(COMMAND, &variables, async {}, "\n").await.0);
+    let forced = format!("{COMMAND} --force");
+    assert!(!on_terminal(&forced, &variables, async {}, "\n").await.0);
     let piped =
         quorate_with(&["config", "replace", "-n", "dev"], &variables, "Zx9marker1\na\nb\n").await;
     assert!(!piped.success && piped.stderr.contains("several lines"), "{piped:?}");
     let edit = masked.store("dev/k/c.yaml", "mail: &x Zx9marker1\ndb.password: *x\n");
-    let (is_done, text) = on_terminal(COMMAND, &variables, edit, "y\n").await;
+    let (is_done, text) = on_terminal(&forced, &variables, edit, "y\n").await;
     assert!(!is_done && text.contains("c.yaml has changed since the plan"), "{text}");
-    masked.expect_output("dev", COMMAND, 1, &["2 different keys"]).await;
+    masked.expect_output("dev", &forced, 1, &["2 different keys"]).await;
     let limited = format!("{COMMAND} --key db");
     masked.expect_output("dev", &limited, 1, &["cannot edit dev/k/c.yaml"]).await;
     masked.expect_version("1").await;
@@ -122,7 +155,7 @@ async fn replacement_changes_nothing_that_was_not_reviewed() {
         .expect_output("dev", &format!("{limited} --json"), 0, &["c.yaml: secret has the value"])
         .await;
     masked.expect_version("2").await;
-    let (is_done, text) = on_terminal(COMMAND, &variables, async {}, "y\n").await;
+    let (is_done, text) = on_terminal(&forced, &variables, async {}, "y\n").await;
     assert!(
         is_done && text.contains("updated 1 configuration") && !text.contains(MARKER),
         "{text}"
@@ -140,8 +173,9 @@ async fn replacement_changes_nothing_that_was_not_reviewed() {
 #[tokio::test]
 async fn replacement_follows_policies_and_is_never_split() {
     let masked = MaskedCluster::with_files().await;
-    let output =
-        masked.expect_output("dev", &format!("{COMMAND} --rollout none --wait"), 0, &[]).await;
+    let output = masked
+        .expect_output("dev", &format!("{COMMAND} --force --rollout none --wait"), 0, &[])
+        .await;
     masked.expect_version("2").await;
     masked.follow(&output.stderr, "afterward").await;
     masked.expect_version("1").await;
@@ -157,7 +191,7 @@ async fn replacement_follows_policies_and_is_never_split() {
 
     masked.store("dev/QUORATE/policy.json", r#"{"rules": [{"approvals": 1}]}"#).await;
     masked.cli("dev", "config set dev/k/a.yaml port=1 --rollout").await.expect_success();
-    let command = format!("{COMMAND} -g k");
+    let command = format!("{COMMAND} -g k --force");
     let texts = [
         "dev/k/a.yaml: open rollout 2 keeps",
         "rollout 2 conflicts",

@@ -143,13 +143,32 @@ async fn promote_ignores_release_that_deletion_withdrew() {
 }
 
 #[tokio::test]
-async fn promote_warns_if_history_lacks_start() {
+async fn promote_refuses_after_undone_deletion_and_later_publish() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);
+    let start = "config gray start a --tag t";
+    cli.publish("a", "first").await;
+    cli.run(start, "gray").await.expect_success();
+    cli.ok("config delete a").await;
+    cli.ok("config revert a --yes").await;
+    cli.ok("config gray promote a --tag t --dry-run").await;
+
+    cli.publish("a", "second").await;
+    cli.run(start, "edited").await.expect_success();
+    cli.fails("config gray promote a --tag t", "would replace that change").await;
+}
+
+#[tokio::test]
+async fn promote_needs_no_history_if_regular_version_is_unchanged() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    cli.publish("G/a", "regular").await;
     cli.run("config gray start G/a --tag t", "gray").await.expect_success();
     for version in 0..MAX_VERSIONS {
-        cluster.client(0).publish(&Key::new("a"), &version.to_string()).await.acknowledged();
+        let path = format!("/nacos/v1/cs/configs?group=G&dataId=a&tag=other&content={version}");
+        assert_eq!(cluster.client(0).call_with("POST", &path, &[]).await.unwrap().text(), "true");
     }
-    Cli::check(&cli.run("config gray promote G/a --tag t", "").await, 0, "warning: cannot check");
+    let promoted = cli.run("config gray promote G/a --tag t", "").await;
+    assert!(promoted.success && !promoted.stderr.contains("history"), "{promoted:#?}");
     assert_eq!(cli.ok("config get G/a").await, "gray");
 }

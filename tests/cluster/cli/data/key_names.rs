@@ -192,19 +192,21 @@ async fn spellings_of_one_map_entry_are_read_and_protected() {
     cli.ok("config replace nf zz --key codes[404] --yes").await;
     assert_eq!(cli.ok("config get a.yml --key codes.404").await, "zz\n");
 
-    for (kind, source, target, expected) in [
-        ("properties", "m[a.b]=new\nm[t-1]=1\n", "m.a.b=own\nm[t_1]=2\n", "m[t-1]"),
+    for (kind, source, target, key, expected) in [
+        ("properties", "m[a.b]=new\nm[t-1]=1\n", "m.a.b=own\nm[t_1]=2\n", "m[t-1]", "m[t-1]"),
         (
             "json",
             r#"{"log": {"default": "new", "b": 1}}"#,
             r#"{"log": {"Default": "own"}}"#,
+            "log.b",
             "\"b\"",
         ),
     ] {
         cli.publish(&format!("from.{kind}"), source).await;
         cli.publish(&format!("to.{kind}"), target).await;
-        let output = cli.run(&format!("config promote from.{kind} to.{kind} --yes"), "").await;
-        Cli::check(&output, 0, "may override");
+        let promote = format!("config promote from.{kind} to.{kind} --yes");
+        Cli::check(&cli.run(&format!("{promote} --all --dry-run"), "").await, 0, "may override");
+        cli.ok(&format!("{promote} --key {key}")).await;
         let result = cli.ok(&format!("config get to.{kind}")).await;
         assert!(!result.contains("new") && result.contains(expected), "{result}");
     }

@@ -125,18 +125,21 @@ async fn get_and_set_accept_content_that_is_a_list() {
 }
 
 #[tokio::test]
-async fn promotion_warns_about_default_and_writes_file() {
+async fn promotion_needs_selection_and_writes_file() {
     let cluster = Cluster::start(1).await;
     let (cli, long) = (Cli::new(&cluster), "x".repeat(100));
     let target = format!("url: {long}/prod\n");
     cli.publish("a.yml", &format!("url: {long}/staging\npool: 1\n")).await;
     cli.publish("b.yml", &target).await;
     let default = cli.run("config promote a.yml b.yml --output-file ~/b.yml", "").await;
-    Cli::check(&default, 0, "--key or --all");
-    assert!(
-        default.stdout.contains("x/staging") && default.stdout.contains("x/prod"),
-        "{default:?}"
-    );
+    for text in ["--key KEY, or pass --all", "x/staging", "x/prod"] {
+        Cli::check(&default, 1, text);
+    }
+    assert!(!cli.home.path().join("b.yml").exists());
+    cli.ok("config promote a.yml b.yml --key pool --output-file ~/b.yml").await;
+    // Without a difference, there is nothing to select.
+    cli.publish("same.yml", &target).await;
+    assert!(cli.ok("config promote same.yml b.yml").await.contains("is unchanged"));
     cli.fails(
         "config promote a.yml b.yml --key url --output-file ~/b.yml",
         "differs from the target",

@@ -32,7 +32,7 @@ async fn get_as(client: &Client, application: &str, path: &str) {
 
 impl Cli {
     async fn unused(&self, period: &str) -> Vec<String> {
-        columns(&self.json(&format!("config list --unused {period}")).await, &["dataId"])
+        columns(&self.json(&format!("config list --unused {period} --force")).await, &["dataId"])
     }
 }
 
@@ -52,8 +52,8 @@ async fn unused_list_omits_read_listened_new_and_internal_configs() {
     cli.ok("config export ~/all.zip").await;
 
     assert_eq!(cli.unused("30d").await, ["idle"]);
-    let text = cli.ok("config list --unused 30d").await;
-    assert!(text.contains("observation began at 20") && text.contains("less than 30d"), "{text}");
+    let text = cli.ok("config list --unused 30d --force").await;
+    assert!(text.contains("observation began at 20") && text.contains("incomplete"), "{text}");
     wait_until_eq("idle v1 v3".to_owned(), async || cli.unused("2s").await.join(" ")).await;
     let started = Instant::now();
     drop(grpc);
@@ -107,12 +107,13 @@ async fn readers_survive_restart_and_every_loss_is_reported() {
     };
 
     cluster.node(2).stop().await;
-    assert!(cli.ok("config list --unused 1s").await.contains("1 node did not respond"));
+    cli.fails("config list --unused 1s", "1 node did not respond").await;
     assert_eq!(restart(&mut cluster).await, before);
 
     cluster.node(2).kill();
     let crashed = restart(&mut cluster).await;
     assert_eq!(crashed["configs"], before["configs"]);
+    cli.fails("config list --unused 1h", "a node crashed or was down").await;
     assert_eq!(crashed["gaps"].as_array().map(Vec::len), Some(1));
 
     cluster.node(2).stop().await;

@@ -1,8 +1,6 @@
 //! The commands that change configs, each with one command line and its effect.
 
-use serde_json::Value;
-
-use super::fixture::{APP, Case, Contents, INITIAL, NEW, NEW_ACL};
+use super::fixture::{Case, Contents, INITIAL, NEW, NEW_ACL};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Command {
@@ -64,9 +62,7 @@ impl Command {
     /// Starts the gray release that `gray promote` needs.
     pub(super) async fn prepare(self, case: &Case<'_>) {
         if self == Self::GrayPromote {
-            let content: String = NEW.bytes().map(|byte| format!("%{byte:02X}")).collect();
-            let path = case.admin.config_path(case.group, APP) + "&tag=blue&content=" + &content;
-            assert_eq!(case.admin.send("POST", &path, &Value::Null).await.text(), "true");
+            case.start_gray_release(NEW).await;
         }
     }
 

@@ -222,6 +222,13 @@ impl Case<'_> {
         assert_eq!(actual, expected, "after\n{after}");
     }
 
+    /// Starts the release of [`APP`] for the tag `blue`.
+    pub(super) async fn start_gray_release(&self, content: &str) {
+        let content: String = content.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let path = self.admin.config_path(self.group, APP) + "&tag=blue&content=" + &content;
+        assert_eq!(self.admin.send("POST", &path, &Value::Null).await.text(), "true");
+    }
+
     /// Starts a rollout of these changes that stays at its first step, and returns its ID.
     pub(super) async fn hold_rollout(&self, changes: &[Value]) -> u64 {
         let id =

@@ -24,8 +24,8 @@ async fn printed_flags_replace_embedded_password_in_one_change() {
     for (name, template) in EMBEDDED {
         masked.store(name, &content(template, "1")).await;
     }
-    let texts = ["1 configuration would change", "add --inside 'hosts[0].dsn'\n"];
-    let plan = masked.expect_output("dev", &format!("{COMMAND} --dry-run"), 0, &texts).await;
+    let texts = ["would stay in 5 places", "add --inside 'hosts[0].dsn'\n"];
+    let plan = masked.expect_output("dev", &format!("{COMMAND} --dry-run"), 1, &texts).await;
     let flags = plan.stderr.lines().filter_map(|it| Some(it.split_once("to replace it, add ")?.1));
     let flags = Vec::from_iter(flags).join(" ").replace('\'', "");
     assert_eq!(flags.matches("--inside").count(), 5, "{plan:#?}");
@@ -73,7 +73,8 @@ async fn inside_changes_only_unambiguous_places_of_named_keys() {
     let texts = ["only the characters A-Za-z0-9._-"];
     masked.expect_output("dev", &format!("{special} --inside other"), 1, &texts).await;
     let texts = ["other has the text as only a part of its value; --inside needs a new value"];
-    let output = masked.expect_output("dev", &format!("{special} --dry-run"), 0, &texts).await;
+    let output =
+        masked.expect_output("dev", &format!("{special} --dry-run --force"), 0, &texts).await;
     assert!(!output.stderr.contains("add --inside"), "{output:#?}");
     let many = format!("{COMMAND}{}", " --inside other".repeat(101));
     masked.expect_output("dev", &many, 1, &["at most 100 keys"]).await;
@@ -119,7 +120,7 @@ async fn encoded_password_is_reported_and_never_changed() {
     masked.store("dev/k/other.yaml", "uri: u:Zx9marker%41%261@h").await;
     masked.store("dev/k/other.xml", "<a>Zx9marker@&lt;1</a>").await;
     for flags in ["--dry-run", "--inside uri"] {
-        let line = format!("config replace Zx9marker@&1 Zx9marker2 -n dev {flags}");
+        let line = format!("config replace Zx9marker@&1 Zx9marker2 -n dev --force {flags}");
         let texts = ["gray release \"tag_t\" keeps the old text in an encoded form"];
         let output = masked.expect_output("dev", &line, 0, &texts).await;
         for (data_id, _, subject) in encoded {

@@ -198,27 +198,26 @@ export function toWireChange({ key, live, desired }: ConfigWrite) {
   return { publish: { ...keyParams(key), ...fields, ...precondition } };
 }
 
+export interface WriteOptions {
+  note?: string;
+  /** The reason for bypassing the namespace's policy. */
+  emergency?: string | undefined;
+  endFreeze?: true | undefined;
+  /** The versions that the plan saw. */
+  expected?: Schemas["Plan"]["expected"];
+}
+
 /**
  * Applies the writes atomically. Returns the revision, which `rollBack` accepts.
  *
- * @param emergency the reason for bypassing the namespace's policy
- *
  * @throws {ApiError} a conflict (`isConflict`) if a precondition fails; `part` identifies the write
  */
-export async function applyChanges(
-  parts: ConfigWrite[],
-  note = "",
-  emergency?: string,
-  endFreeze?: true,
-): Promise<number> {
-  const json = { changes: parts.map(toWireChange), note: note || undefined, emergency, endFreeze };
+export async function applyChanges(parts: ConfigWrite[], { note, ...same }: WriteOptions = {}): Promise<number> {
+  const json = { ...same, changes: parts.map(toWireChange), note: note || undefined };
   const response = await requestJson("POST", "/quorate/v1/changes", { json });
   noteOmissions(response.omissions);
   return response.revision;
 }
-
-/** The reason for an emergency in a dry run, which the server requires but does not record. */
-export const DRY_RUN_REASON = "dry run";
 
 export interface SyntaxProblem {
   line: number;
@@ -236,12 +235,4 @@ export async function checkSyntax(
 ): Promise<SyntaxProblem | undefined> {
   const { mistake, warnings = [] } = await requestJson("POST", `${LIST}/check`, { json: { type, content }, signal });
   return mistake ?? (warnings[0] && { ...warnings[0], warnings });
-}
-
-/** Returns the validation or masking rules in the content that match no config. */
-export async function findUnmatchedRules(key: ConfigKey, content: string, signal: AbortSignal): Promise<string[]> {
-  if (key.group !== RULES_GROUP) return [];
-  const params = { ...nacosKeyParams(key), content, "dry-run": "true" };
-  const { warnings = [] } = await requestData<{ warnings?: ContentWarning[] }>("POST", PATH, { params, signal });
-  return warnings.filter((it) => it.code === "unmatched_rule").map((it) => it.text.replace(/ matches no .*/, ""));
 }

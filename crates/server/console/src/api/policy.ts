@@ -1,15 +1,7 @@
 // Policy API: a namespace's requirements for config changes, and its freezes.
 
 import { requestJson } from "./client.ts";
-import {
-  type ConfigKey,
-  type ConfigWrite,
-  DRY_RUN_REASON,
-  keyParams,
-  MAX_PAGE_SIZE,
-  RULES_GROUP,
-  toWireChange,
-} from "./configs.ts";
+import { type ConfigKey, keyParams, MAX_PAGE_SIZE, RULES_GROUP } from "./configs.ts";
 import type { Sent } from "./exact.ts";
 import type { Schemas } from "./schema.ts";
 
@@ -37,15 +29,6 @@ export type PolicyCheck = Schemas["PolicyCheck"];
 
 export const checkPolicy = (namespace: string, content: string, signal?: AbortSignal): Promise<PolicyCheck> =>
   requestJson("POST", "/quorate/v1/policy/check", { json: { namespace, content }, signal });
-
-/**
- * Returns the server's warnings about changes to policies, which name the affected rollouts. The dry run is an
- * emergency, because the effect is the same after an approval, and a user who may write a policy may bypass it.
- */
-export async function dryRunPolicyChange(writes: ConfigWrite[], signal: AbortSignal): Promise<string[] | undefined> {
-  const json = { changes: writes.map(toWireChange), emergency: DRY_RUN_REASON, endFreeze: true, dryRun: true };
-  return (await requestJson("POST", "/quorate/v1/changes", { json, signal })).warnings;
-}
 
 /** A freeze in the policy's JSON: RFC 3339 times, or a weekly window such as `Fri 18:00-Mon 08:00`. */
 export type FreezeWindow = Sent<Schemas["FreezeAdded"]["freeze"]>;

@@ -2,6 +2,7 @@
 
 import { requestJson } from "./client.ts";
 import { noteOmissions } from "./kinds.ts";
+import { type Plan, toPlan } from "./plan.ts";
 import type { ResponseOf, Schemas } from "./schema.ts";
 
 const PATH = "/quorate/v1/changes/rollback";
@@ -12,7 +13,7 @@ export type RollbackTarget =
   /** Undoes the change of one history record. */
   | { history: number }
   /** Restores the version that a history record stores. */
-  | { history: number; force: true; expectedRevision: number }
+  | { history: number; force: true }
   /** Redelivers the content that a revision restored. */
   | { redeliver: number };
 
@@ -21,6 +22,8 @@ export type RollbackOptions = {
   /** The reason for bypassing the namespace's policy. */
   emergency?: string | undefined;
   requestApproval?: true | undefined;
+  /** The versions that the plan saw. */
+  expected?: Plan["expected"];
 };
 
 export type RollbackResult = ResponseOf<"POST", typeof PATH>;
@@ -33,9 +36,12 @@ export async function rollBack(target: RollbackTarget, options: RollbackOptions)
   return response;
 }
 
-/** Responds as `rollBack` would, but writes nothing. For a redelivery, returns the clients that it would reach. */
-export const dryRunRollback = (
-  target: RollbackTarget,
-  options: RollbackOptions,
-  signal: AbortSignal,
-): Promise<RollbackResult> => requestJson("POST", PATH, { json: { ...target, ...options, dryRun: true }, signal });
+/** Returns the plan of a rollback. With `reveal`, its diffs are not masked and the server writes audit records. */
+export async function planRollback(target: RollbackTarget, reveal: boolean, signal: AbortSignal): Promise<Plan> {
+  const params = { plan: true, reveal: reveal || undefined };
+  return toPlan(await requestJson("POST", PATH, { params, json: { ...target, dryRun: true }, signal }));
+}
+
+/** Returns the clients that a redelivery of the revision would reach. */
+export const dryRunRedelivery = (redeliver: number, signal: AbortSignal): Promise<RollbackResult> =>
+  requestJson("POST", PATH, { json: { redeliver, dryRun: true }, signal });

@@ -111,6 +111,8 @@ export interface RolloutRequest {
   reason: string;
   /** Allows a change to the policy to end a freeze. */
   endFreeze: true | undefined;
+  /** The versions that the plan saw. */
+  expected: Schemas["Plan"]["expected"];
 }
 
 /** Creates a rollout. Repeating a `requestId` returns the rollout that it created. */

@@ -39,13 +39,7 @@ function useEditor(open: (editor: Editor, host: HTMLElement) => EditorHandle, de
 /** Waits briefly, because the editor can report the last keystrokes late. */
 export const waitForEditor = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 60));
 
-export function SyntaxAlert({
-  format,
-  problem,
-}: {
-  format: string;
-  problem: SyntaxProblem | undefined;
-}): JSX.Element | null {
+function SyntaxAlert({ format, problem }: { format: string; problem: SyntaxProblem | undefined }): JSX.Element | null {
   if (problem === undefined) return null;
   if (problem.warnings !== undefined) {
     return (

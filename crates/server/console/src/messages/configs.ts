@@ -49,8 +49,8 @@ export const CONFIGS = {
   ],
   deleteStopsGray: ["Its gray releases also stop.", "其灰度发布也会停止。"],
   deleteConflict: [
-    "Nothing was deleted, because a configuration changed after you opened this dialog. Cancel and review the change.",
-    "打开此对话框后配置已被修改，未执行删除。请取消并查看变更。",
+    "Nothing was deleted, because {name} changed after you opened this dialog. Review its current version.",
+    "打开此对话框后 {name} 已被修改，未执行删除。请检查当前版本。",
   ],
   deletedOne: ["Deleted {name} from {namespace}.", "已从 {namespace} 删除 {name}。"],
   deletedMany: ["Deleted {n} configurations from {namespace}.", "已从 {namespace} 删除 {n} 个配置。"],
@@ -156,9 +156,9 @@ export const CONFIGS = {
     "Listeners may be missing. Nodes that did not respond: {n}.",
     "{n} 个节点未响应，监听者列表可能不完整。",
   ],
-  notifiesNone: ["No listeners will be notified.", "没有需要通知的监听者。"],
-  notifiesOne: ["1 listener will be notified: {list}", "将通知 1 个监听者：{list}"],
-  notifiesMany: ["{n} listeners will be notified: {list}", "将通知 {n} 个监听者：{list}"],
+  notifiesNone: ["No listeners will be notified", "没有需要通知的监听者"],
+  notifiesOne: ["1 listener will be notified", "将通知 1 个监听者"],
+  notifiesMany: ["{n} listeners will be notified", "将通知 {n} 个监听者"],
 
   touched_none: ["No keys changed", "配置项没有变化"],
   touched_unparsed: ["Keys unknown: a version could not be parsed", "配置项未知：版本无法解析"],

@@ -45,8 +45,12 @@ export const PUBLISHING = {
   reviewDrafts: ["Review and publish all {n}", "检查并发布全部 {n} 项"],
 
   publish: ["Publish", "发布"],
-  publishAnyway: ["Publish anyway", "仍然发布"],
-  actAnyway: ["{action} anyway", "仍然{action}"],
+  acceptMistakes: ["Publish anyway", "仍然发布"],
+  finding_conflict_markers: ["merge conflict markers", "内容包含合并冲突标记"],
+  finding_lfs_pointer: ["a Git LFS pointer", "内容是 Git LFS 指针"],
+  finding_link_path: ["the path of a symbolic link", "内容是符号链接的路径"],
+  finding_masked_placeholder: ["a masked value", "内容包含 <quorate:masked>"],
+  alsoChanges: ["Also changes: {list}", "还会变更：{list}"],
   publishAll: ["Publish all {n}", "全部发布（{n}）"],
   publishTitle: ["Publish {name} to {namespace}", "发布 {name} 到 {namespace}"],
   publishManyTitle: ["Publish {n} configurations to {namespace}", "发布 {n} 个配置到 {namespace}"],
@@ -63,7 +67,7 @@ export const PUBLISHING = {
   noteOptional: ["Note (optional)", "备注（可选）"],
   notePlaceholder: ["Reason for this change, shown in the history", "变更原因，将显示在历史版本中"],
   noteTooLong: ["Shorten the note to {n} characters.", "备注不能超过 {n} 个字符。"],
-  invalidBadge: ["Invalid", "语法错误"],
+  invalidBadge: ["Invalid", "错误"],
 
   anotherUser: ["Another user", "其他用户"],
   publishedSince: ["{who} published a newer version {when}.", "{who} {when}发布了新版本。"],

@@ -6,7 +6,7 @@ import { type AccessChange, previewAccessChange } from "../../api/access.ts";
 import { Alert } from "../../components/alert.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
-import { RolloutsUnchecked } from "../config/dry_run.tsx";
+import { RolloutsUnchecked } from "../config/findings.tsx";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 
 /** Limits the wait for the preview, so that a slow node cannot delay an urgent revocation. */

@@ -21,7 +21,6 @@ import { hasQuorum } from "../../status.ts";
 import { PublishOptions } from "../config/publish_options.tsx";
 import { usePublishPlan } from "../config/publish_plan.ts";
 import { showOutcome } from "../config/undo.tsx";
-import { UnmatchedRules } from "../config/unmatched_rules.tsx";
 
 const RULES = { group: RULES_GROUP, id: "secrets.json" };
 const LISTS = ["keys", "configs", "exceptKeys"] as const;
@@ -94,17 +93,18 @@ function MaskingForm({
   const stored = parseRules(live?.content ?? "{}");
   const [isOn, setOn] = useState(props.isOn);
   const [rules, setRules] = useState(stored ?? {});
-  const plan = usePublishPlan([key], { offers: "request" });
   const names = { namespace: namespaceName(namespace) };
   const linesOf = (list: string) => asArray(rules[list]).map(asText);
   const lacksGroup = isOn && linesOf("configs").some((it) => !it.startsWith("*") && !it.includes("/"));
   const turnsOff = !isOn && live !== undefined;
   const isChanged = turnsOff || (isOn && (live === undefined || formatJson(rules) !== formatJson(stored)));
+  const content = `${formatJson(rules)}\n`;
+  const desired = { ...(live ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
+  const write = turnsOff ? { key, live, desired: undefined } : { key, live, desired };
+  const writes = () => ((isOn ? lacksGroup : !turnsOff) ? [] : [write]);
+  const plan = usePublishPlan([key], { offers: "request", writes, edition: `${isOn} ${content}` });
   const save = async () => {
     if (!isChanged) return;
-    const content = `${formatJson(rules)}\n`;
-    const desired = { ...(live ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
-    const write = turnsOff ? { key, live, desired: undefined } : { key, live, desired };
     const outcome = await plan.submit([write], "").catch((cause: unknown) => {
       throw isConflict(cause) ? new Error(t("maskingConflict"), { cause }) : cause;
     });
@@ -136,9 +136,6 @@ function MaskingForm({
             onChange={(lines) => setRules({ ...rules, [list]: lines.length > 0 ? lines : undefined })}
           />
         ))}
-      {isOn && rules["configs"] !== undefined && (
-        <UnmatchedRules configKey={key} content={formatJson({ configs: linesOf("configs") })} />
-      )}
       <PublishOptions plan={plan} />
     </ConfirmDialog>
   );

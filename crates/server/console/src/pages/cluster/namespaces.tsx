@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import { isConflict } from "../../api/client.ts";
 import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
 import { getGrayReleases, stopGrayRelease } from "../../api/gray.ts";
+import { planChanges } from "../../api/plan.ts";
 import { getPolicy, policyKey } from "../../api/policy.ts";
 import {
   createNamespace,
@@ -31,7 +32,7 @@ import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
-import { usePolicyWarnings } from "../config/dry_run.tsx";
+import { RolloutsUnchecked, ServerWarnings } from "../config/findings.tsx";
 import { FreezeDialog } from "../policy/freeze.tsx";
 import { MaskingDialog, MaskingSwitch, useMaskedNamespaces } from "./masking.tsx";
 import { SizeCell, UncreatedNamespaces } from "./uncreated_namespaces.tsx";
@@ -98,11 +99,12 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
   const first = useQuery((signal) => findConfigs({ namespace: target.id, sort: "time" }, 0, PREVIEW_ROWS, signal), []);
   const services = useQuery((signal) => findServices({ namespace: target.id }, 0, 1, signal), []);
   const serviceCount = services.data?.total ?? 0;
-  const removePolicy = async (signal: AbortSignal) => {
-    const { exists } = await getPolicy(target.id, signal);
-    return exists ? [{ key: policyKey(target.id), live: { md5: null }, desired: undefined }] : [];
-  };
-  const warnings = usePolicyWarnings(isEmpty ? undefined : removePolicy);
+  // Names the rollouts that deleting the policy affects.
+  const warnings = useQuery(async (signal) => {
+    if (isEmpty || !(await getPolicy(target.id, signal)).exists) return undefined;
+    const write = { key: policyKey(target.id), live: { md5: null }, desired: undefined };
+    return (await planChanges([write], { endFreeze: true }, signal)).warnings;
+  }, []);
   const remove = async () => {
     try {
       await deleteAllConfigs(target, first.data?.items[0]?.modified ?? 0);
@@ -141,7 +143,8 @@ function DeleteDialog({ target, onDone, onClose }: NamespaceDialogProps & { targ
             {target.configs > PREVIEW_ROWS && <li class="muted">…</li>}
           </ul>
           <p>{t("removeNamespaceConfigs")}</p>
-          {warnings.notice}
+          <ServerWarnings warnings={warnings.data} />
+          {warnings.error !== undefined && <RolloutsUnchecked error={warnings.error} />}
           <Field label={t("removeNamespaceConfirm", { id: target.id })} value={typed} onInput={setTyped} isFirst />
         </>
       )}

@@ -4,31 +4,30 @@ import type { JSX } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
 
 import { ApiError, errorMessage, isConflict } from "../../api/client.ts";
-import { checkSyntax, type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
+import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { isPolicyKey } from "../../api/policy.ts";
 import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
-import { SyntaxAlert } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
 import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { type Draft, drafts, draftTarget, isSameVersion, setDraft } from "../../drafts.ts";
-import { checkedFormat, typeToSend } from "../../formats.ts";
+import { typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
 import type { Choice } from "../../merge/text.ts";
 import { type Choices, isOverwriting, mergeVersions, type VersionMerge } from "../../merge/version.ts";
 import { hasQuorum } from "../../status.ts";
 import { MergeSummary } from "./conflicts.tsx";
-import { getAudience, recipients } from "./delivery.ts";
+import { hasMistake } from "./findings.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
-import { Recipients } from "./recipients.tsx";
+import { notifiedBy, Recipients } from "./recipients.tsx";
 import { RevealGate } from "./reveal.tsx";
 import { showOutcome } from "./undo.tsx";
 
@@ -97,12 +96,6 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
       setChoices({ ...choices, [name]: { ...choices[name], [id]: choice } });
   const versions = useMemo(() => pending.map((it) => it.merge.resolve(choicesOf(it))), [pending, choices]);
   const typeOf = ({ key, draft }: PendingDraft, at: number) => typeToSend(key.id, (versions[at] ?? draft).type, draft);
-  const formats = pending.map((it, at) => checkedFormat(it.key.id, typeOf(it, at)));
-  const problems = useQuery(
-    (signal) => Promise.all(versions.map((it, at) => checkSyntax(formats[at] ?? it.type, it.content, signal))),
-    [versions],
-  ).data;
-  const audience = useQuery(async (signal) => open && getAudience(open.key, signal), [open?.name]).data;
   const updated = pending.filter((it) => it.live !== undefined).map((it) => it.key);
   const toWrites = (current: (Config | undefined)[]) =>
     pending.map((item, at) => {
@@ -120,6 +113,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
       edition: versions,
     },
   );
+  const planned = plan.server.shown?.changes ?? [];
   const overwrites = (it: PendingDraft) =>
     it.live !== undefined && (it.draft.isOverwriting === true || isOverwriting(it.merge, choicesOf(it)));
 
@@ -130,7 +124,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   const submit = async () => {
     const unseen = pending.find((it) => (overwrites(it) || isRecreating(it)) && !viewed.current.has(reviewId(it)));
     if (unseen !== undefined) return refuse(unseen, "reviewBeforeOverwrite");
-    // The server's precondition covers only the content, so compare the metadata here.
+    // The plan can be newer than the merge, whose precondition covers only the content.
     const current = await Promise.all(pending.map((it) => getConfig(it.key)));
     const changed = pending.find((it, at) => !isSameVersion(it.live, current[at]));
     if (changed !== undefined) {
@@ -160,7 +154,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   const reachSubject = () => ({
     drafts: pending.map((it, at) => textDraft(it.key, (versions[at] ?? it.draft).content, typeOf(it, at))),
   });
-  const isInvalid = problems?.some((it) => it !== undefined) === true;
+  const isInvalid = planned.some(hasMistake);
   const usual = pending.length > 1 ? t("publishAll", { n: pending.length }) : t("publish");
   return (
     <>
@@ -178,7 +172,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
                   <button type="button" aria-pressed={it === open} onClick={() => setSelected(it.name)}>
                     <span class="inline">
                       <strong class="mono">{it.key.id}</strong>
-                      <Marks item={it} isInvalid={problems?.[at] !== undefined && !problems[at].warnings} />
+                      <Marks item={it} isInvalid={planned[at] !== undefined && hasMistake(planned[at])} />
                     </span>
                     <span class="muted">
                       <NamespaceLabel id={it.key.namespace} /> · {it.key.group}
@@ -202,8 +196,8 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
                 before={open.live}
                 after={versions[index]}
               />
-              <SyntaxAlert format={formats[index] ?? ""} problem={problems?.[index]} />
-              <Recipients listeners={audience && recipients(audience, undefined)} />
+              {Boolean(planned[index]?.grayReleases.length) && <p>{t("grayClientsUnaffected")}</p>}
+              <Recipients listeners={notifiedBy(plan.server.shown, index)} />
             </div>
           </div>
         )}
@@ -228,7 +222,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
           // The second click of a double click could confirm a merge that the user has not seen.
           onClick={(event) => event.detail <= 1 && start()}
         >
-          {plan.action ?? (pending.some(overwrites) ? t("overwrite") : isInvalid ? t("publishAnyway") : usual)}
+          {plan.action ?? (pending.some(overwrites) ? t("overwrite") : usual)}
         </button>
       </footer>
     </>

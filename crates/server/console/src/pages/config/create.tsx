@@ -4,8 +4,9 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { errorMessage, isConflict } from "../../api/client.ts";
-import { applyChanges, type ConfigKey } from "../../api/configs.ts";
+import { applyChanges, type ConfigWrite } from "../../api/configs.ts";
 import { missingPermissionMessage } from "../../api/forbidden.ts";
+import { planChanges, refusalError } from "../../api/plan.ts";
 import { Alert } from "../../components/alert.tsx";
 import { CodeEditor, waitForEditor } from "../../components/code.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
@@ -24,10 +25,10 @@ import { hasQuorum } from "../../status.ts";
 import { MetadataFields } from "./content_tab.tsx";
 import { DiscardDialog } from "./discard.tsx";
 import { configHref } from "./links.ts";
+import { hasMistake } from "./findings.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { isProtected, loadProtection } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
-import { openRollout, type Outcome, type PublishPlan, usePublishPlan } from "./publish_plan.ts";
+import { openRollout, type Outcome, usePublishPlan } from "./publish_plan.ts";
 
 const EMPTY: Draft = { ...EMPTY_VERSION, type: "yaml" };
 
@@ -40,24 +41,31 @@ function draftKeyFromUrl(): string {
   return exists ? named : newDraftKey(namespace.value, queryParam("group") || DEFAULT_GROUP, queryParam("id"));
 }
 
-interface ProtectedDialogProps {
-  configKey: ConfigKey;
-  onSubmit: (plan: PublishPlan) => Promise<void>;
+interface PlanDialogProps {
+  write: ConfigWrite;
+  note: string;
+  onPublished: (outcome: Outcome) => void;
+  onConflict: () => void;
   onClose: () => void;
 }
 
-/** Dialog for choosing the publish method of a new config that a policy protects. */
-function ProtectedDialog({ configKey, onSubmit, onClose }: ProtectedDialogProps): JSX.Element {
-  const plan = usePublishPlan([configKey]);
+/** Confirms a new config whose plan has findings, or which a policy protects. */
+function PlanDialog({ write, note, onPublished, onConflict, onClose }: PlanDialogProps): JSX.Element {
+  const { key } = write;
+  const plan = usePublishPlan([key], { writes: () => [write] });
+  const fail = (cause: unknown) => {
+    if (!isConflict(cause)) throw cause;
+    onConflict();
+  };
   return (
     <ConfirmDialog
-      title={t("publishTitle", { name: configKey.id, namespace: namespaceName(configKey.namespace) })}
+      title={t("publishTitle", { name: key.id, namespace: namespaceName(key.namespace) })}
       action={plan.action ?? t("publish")}
-      facts={configFacts(configKey)}
+      facts={configFacts(key)}
       size="medium"
-      isDangerous={plan.isEmergency}
+      isDangerous={plan.isEmergency || plan.server.shown?.changes.some(hasMistake) === true}
       isReady={plan.isReady}
-      onDone={() => onSubmit(plan)}
+      onDone={() => plan.submit([write], note).then(onPublished, fail)}
       onClose={onClose}
     >
       <PublishOptions plan={plan} />
@@ -77,7 +85,7 @@ export function CreateConfigPage(): JSX.Element {
   const [exists, setExists] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
-  const [isAsking, setAsking] = useState(false);
+  const [asked, setAsked] = useState<ConfigWrite>();
   const [note, setNote] = useState("");
   const mayWrite = can("w", { namespace: namespace.value, kind: "configs" });
   const shown = drafts.value[draft] ?? EMPTY;
@@ -117,15 +125,16 @@ export function CreateConfigPage(): JSX.Element {
     else setDiscarding(true);
   };
   const names = { name: id, namespace: namespaceName(key.namespace) };
-  const publish = async (plan?: PublishPlan) => {
-    const sent = drafts.peek()[draft];
-    const writes = [{ key, live: undefined, desired: sent ?? EMPTY }];
-    const outcome: Outcome = plan ? await plan.submit(writes, note) : { revision: await applyChanges(writes, note) };
+  const finish = (sent: ConfigWrite, outcome: Outcome) => {
     // Keep the draft if the user edited it during the request.
-    if (drafts.peek()[draft] === sent) setDraft(draft, undefined);
+    if (drafts.peek()[draft] === sent.desired) setDraft(draft, undefined);
     if (outcome.rollout !== undefined) return openRollout(outcome.rollout);
     navigate(configHref(key));
     showToast(t("publishedOne", names));
+  };
+  const reportExisting = () => {
+    setExists(true);
+    setError(t("configExists", { ...names, group: key.group }));
   };
   const submit = async (event: Event) => {
     event.preventDefault();
@@ -135,13 +144,15 @@ export function CreateConfigPage(): JSX.Element {
     setError("");
     setExists(false);
     try {
-      // If the policy cannot be read, the response to the write explains why.
-      const [needsPlan] = await Promise.all([loadProtection([key]).then(isProtected, () => false), waitForEditor()]);
-      if (needsPlan) setAsking(true);
-      else await publish();
+      await waitForEditor();
+      const write = { key, live: undefined, desired: drafts.peek()[draft] ?? EMPTY };
+      const { changes, refusals, policy, expected } = await planChanges([write], {});
+      if (refusals[0] !== undefined) throw refusalError(refusals[0]);
+      if (policy || changes.some((it) => it.findings.length + it.rollouts.length > 0)) setAsked(write);
+      else finish(write, { revision: await applyChanges([write], { note, expected }) });
     } catch (cause) {
-      setExists(isConflict(cause));
-      setError(isConflict(cause) ? t("configExists", { ...names, group: key.group }) : errorMessage(cause));
+      if (isConflict(cause)) reportExisting();
+      else setError(errorMessage(cause));
     }
     setBusy(false);
   };
@@ -153,10 +164,10 @@ export function CreateConfigPage(): JSX.Element {
       <button
         type="submit"
         form="new-config"
-        class={problem === undefined ? "button primary" : "button danger"}
+        class="button primary"
         disabled={isBusy || !mayWrite || !isValidNote(note) || !hasQuorum.value}
       >
-        {t(problem === undefined ? "publish" : "publishAnyway")}
+        {t("publish")}
       </button>
     </>
   );
@@ -185,7 +196,15 @@ export function CreateConfigPage(): JSX.Element {
         </Alert>
       )}
       {isDiscarding && <DiscardDialog draftKey={draft} onDiscarded={leave} onClose={() => setDiscarding(false)} />}
-      {isAsking && <ProtectedDialog configKey={key} onSubmit={publish} onClose={() => setAsking(false)} />}
+      {asked && (
+        <PlanDialog
+          write={asked}
+          note={note}
+          onPublished={(outcome) => finish(asked, outcome)}
+          onConflict={reportExisting}
+          onClose={() => setAsked(undefined)}
+        />
+      )}
       <form id="new-config" class="panel" onSubmit={submit}>
         <div class="config-fields">
           <Field

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { errorMessage, isConflict } from "../../api/client.ts";
+import { ApiError, errorMessage, isConflict } from "../../api/client.ts";
 import type { ConfigKey } from "../../api/configs.ts";
 import { storedDraft } from "../../api/reach.ts";
 import { getLastReaders, type ReadersReport } from "../../api/usage.ts";
@@ -15,26 +15,14 @@ import { observationText } from "../../components/usage.tsx";
 import { type Query, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { namespace } from "../../router.ts";
-import { getAudience } from "./delivery.ts";
+import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
-import { Recipients } from "./recipients.tsx";
+import { notifiedBy, Recipients } from "./recipients.tsx";
 import { ConfigNames, showOutcome } from "./undo.tsx";
 import { describeUse, hasUse } from "./usage.tsx";
-
-function Consequences({ configKey }: { configKey: ConfigKey }): JSX.Element {
-  const audience = useQuery((signal) => getAudience(configKey, signal), []).data;
-  return (
-    <>
-      <p>
-        {t("deleteOneDetail")} {(audience?.releases.length ?? 0) > 0 && t("deleteStopsGray")}
-      </p>
-      <Recipients listeners={audience?.listeners} />
-    </>
-  );
-}
 
 function UsageNotice({ query: { data, error } }: { query: Query<ReadersReport> }): JSX.Element | null {
   if (error !== undefined) return <Alert tone="warn">{t("usageUnchecked", { reason: errorMessage(error) })}</Alert>;
@@ -74,8 +62,18 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   const single = configs.length === 1 ? configs[0] : undefined;
   const ns = configs[0]?.namespace ?? namespace.value;
   const names = { n: configs.length, name: single?.id ?? "", namespace: namespaceName(ns) };
-  const writes = configs.map((it) => ({ key: it, live: it, desired: undefined }));
-  const plan = usePublishPlan(configs, { writes: () => writes });
+  // The positions of those that changed afterward. The dialog shows the last one, as the new plan saw it.
+  const [changed, setChanged] = useState<number[]>([]);
+  const writes = configs.map((it, at) => ({
+    key: it,
+    live: changed.includes(at) ? { md5: null } : it,
+    desired: undefined,
+  }));
+  const diffs = changed.length > 0 ? "all" : undefined;
+  const plan = usePublishPlan(configs, { writes: () => writes, edition: changed, diffs });
+  const planned = plan.server.shown?.changes ?? [];
+  const reviewed = planned[changed.at(-1) ?? -1];
+  const isGone = planned.length > 0 && planned.every((it) => it.action === "unchanged");
   const usage = useQuery((signal) => getLastReaders(configs, signal), []);
   const remove = async () => {
     try {
@@ -83,27 +81,37 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
       if (outcome.rollout === undefined) onDeleted?.();
       showOutcome(t(single ? "deletedOne" : "deletedMany", names), outcome);
     } catch (cause) {
-      throw isConflict(cause) ? new Error(t("deleteConflict"), { cause }) : cause;
+      const at = cause instanceof ApiError && isConflict(cause) ? cause.part - 1 : -1;
+      if (configs[at] === undefined) throw cause;
+      setChanged([...changed, at]);
+      throw new Error(t("deleteConflict", { name: configs[at].id }), { cause });
     }
   };
   return (
     <ConfirmDialog
       title={t(single ? "deleteOneTitle" : "deleteManyTitle", names)}
       action={plan.isRollout && plan.action ? plan.action : t("remove")}
-      size={plan.choices.length > 1 ? "medium" : "small"}
+      size={reviewed?.diff ? "large" : plan.choices.length > 1 ? "medium" : "small"}
       facts={single ? configFacts(single) : [namespaceFact(ns)]}
       isDangerous
-      isReady={plan.isReady && !usage.isLoading && isValidNote(note)}
+      isReady={plan.isReady && !isGone && !usage.isLoading && isValidNote(note)}
       onDone={remove}
       onClose={onClose}
     >
-      {single ? (
-        <Consequences configKey={single} />
-      ) : (
-        <>
-          <UsedNames configs={configs} report={usage.data} />
-          <p>{t("deleteManyDetail")}</p>
-        </>
+      {!single && <UsedNames configs={configs} report={usage.data} />}
+      <p>
+        {t(single ? "deleteOneDetail" : "deleteManyDetail")}{" "}
+        {single && Boolean(planned[0]?.grayReleases.length) && t("deleteStopsGray")}
+      </p>
+      {single && <Recipients listeners={notifiedBy(plan.server.shown)} />}
+      {isGone && <Alert tone="warn">{t("configNotFound")}</Alert>}
+      {reviewed?.diff && (
+        <TextDiffView
+          id={reviewed.id}
+          type="text"
+          names={[t("currentVersion"), t("operation_deleted")]}
+          diff={reviewed.diff}
+        />
       )}
       <UsageNotice query={usage} />
       <ReachNotes subject={() => ({ drafts: configs.map((it) => storedDraft(it, "absent")) })} />

@@ -6,6 +6,7 @@ import { useState } from "preact/hooks";
 import { importArchive } from "../../api/archive.ts";
 import { errorMessage } from "../../api/client.ts";
 import { findAllConfigs, getConfig } from "../../api/configs.ts";
+import { planChanges } from "../../api/plan.ts";
 import { isPolicyKey, policyKey } from "../../api/policy.ts";
 import { Alert } from "../../components/alert.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
@@ -18,7 +19,7 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { md5 } from "../../md5.ts";
 import { qualifiedName } from "../../selection.ts";
-import { usePolicyWarnings } from "./dry_run.tsx";
+import { ServerWarnings } from "./findings.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./planned_changes.tsx";
 import { readArchive } from "./zip.ts";
@@ -66,9 +67,9 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
   const policy = isOverwriting ? plans?.find((it) => it.existing && isPolicyKey(it.existing)) : undefined;
   const loadPolicy = async (signal: AbortSignal) => {
     const desired = (await policy?.load(signal))?.after;
-    return desired ? [{ key: policyKey(namespace), live: { md5: null }, desired }] : [];
+    return desired && planChanges([{ key: policyKey(namespace), live: { md5: null }, desired }], {}, signal);
   };
-  const warnings = usePolicyWarnings(policy && loadPolicy, policy);
+  const warnings = useQuery(loadPolicy, [policy]);
   const submit = async () => {
     if (file === undefined) return;
     const { imported, skipped, unrecognized } = await importArchive(
@@ -117,7 +118,7 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
         {t("importOverwrite")}
       </label>
       <p class="muted">{t("importTagsNotice")}</p>
-      {warnings.notice}
+      <ServerWarnings warnings={warnings.data?.warnings} />
       <NoteField note={note} onInput={setNote} />
     </FormDialog>
   );

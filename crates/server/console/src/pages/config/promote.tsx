@@ -106,7 +106,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     offers: "all",
     canStage: !isNew && !isPolicyKey(target),
     writes: () => (keys.length > 0 ? loadWrites() : []),
-    edition: chosen,
+    edition: preview.data,
   });
   const names = { name: pairName({ id, sourceId: source.id }), namespace: namespaceName(to) };
   const toggle = (key: string) =>

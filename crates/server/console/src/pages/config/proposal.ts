@@ -54,6 +54,7 @@ export async function publish({
     const isTaken = release === undefined && (await getGrayVersion(key, grayName(target))) !== undefined;
     if (isTaken && "labels" in target) throw new Error(t("grayLabelsTaken"));
     if (isTaken) throw new Error("tag" in target ? t("grayTagTaken", target) : t("grayAddressesTaken"));
+    await plan.server.confirm([{ key, live, desired: version }]);
     await publishGrayRelease({ key, version, target, replaced: release, note });
     return undefined;
   }

@@ -1,4 +1,4 @@
-// The form that chooses how a change is published, and explains what the policy requires.
+// Shows the server's plan of a change, and the form that chooses how the change is published.
 
 import type { JSX } from "preact";
 import { useId } from "preact/hooks";
@@ -9,10 +9,11 @@ import { Alert } from "../../components/alert.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { TimeField } from "../../components/time.tsx";
 import { formatDateTime, formatList, t } from "../../i18n.ts";
-import { gateName, rolloutHref, rolloutName, StepChain } from "../rollouts/labels.tsx";
+import { gateName, rolloutName, StepChain } from "../rollouts/labels.tsx";
 import { CustomSteps } from "./custom_steps.tsx";
+import { Findings, PlanFailure, ServerWarnings, viewRollout } from "./findings.tsx";
 import { EmergencyField } from "./note_field.tsx";
-import { isProtected, type Protection } from "./protection.ts";
+import type { Protection } from "./protection.ts";
 import { CUSTOM_STRATEGY, type PublishMethod, type PublishPlan } from "./publish_plan.ts";
 
 export const freezeTitle = ({ until }: Freeze): string => t("frozenUntil", { time: formatDateTime(until) });
@@ -27,11 +28,9 @@ export const requirementText = ({ approvals, strategy }: Pick<Protection, "appro
     .join(" ");
 
 function StagedFields({ plan, canSchedule }: { plan: PublishPlan; canSchedule: boolean }): JSX.Element {
-  const { protection, input, change, startError, probeError, unheard } = plan;
-  const names = protection.strategy === undefined ? [...Object.keys(protection.strategies), CUSTOM_STRATEGY] : [];
-  const strategy = Object.hasOwn(protection.strategies, input.strategy)
-    ? protection.strategies[input.strategy]
-    : undefined;
+  const { protection, strategies, input, change, startError, probeError, unheard } = plan;
+  const names = protection.strategy === undefined ? [...Object.keys(strategies), CUSTOM_STRATEGY] : [];
+  const strategy = Object.hasOwn(strategies, input.strategy) ? strategies[input.strategy] : undefined;
   const external = strategy?.gates.filter(isExternalGate) ?? [];
   const hasProbe = input.probe.trim() !== "" && probeError === undefined;
   const added = [...new Set([...external.map(gateName), ...(hasProbe ? [t("gate_probe")] : [])])];
@@ -107,28 +106,20 @@ interface PublishOptionsProps {
   canSchedule?: boolean;
 }
 
-export function PublishOptions({ plan, blockedHint, canSchedule = true }: PublishOptionsProps): JSX.Element {
+function MethodForm({ plan, blockedHint, canSchedule = true }: PublishOptionsProps): JSX.Element {
   const { protection, choices, input, change, startError } = plan;
   const { lockedBy, freeze } = protection;
   if (lockedBy !== undefined) {
     return (
-      <Alert
-        tone="warn"
-        actions={
-          <a class="button small" href={rolloutHref(lockedBy)}>
-            {t("viewRollout")}
-          </a>
-        }
-      >
+      <Alert tone="warn" actions={viewRollout(lockedBy.namespace, lockedBy.id)}>
         {t("lockedByRollout", { name: rolloutName(lockedBy.id) })}
       </Alert>
     );
   }
-  if (choices.length < 2 && !isProtected(protection)) return plan.warnings.notice;
   const requirement = requirementText(protection);
   const isBlocked = choices.every((it) => it.deniedReason !== undefined || it.method === "emergency");
   return (
-    <div class="publish-options">
+    <>
       {freeze !== undefined && (
         <Alert tone="warn" title={freezeTitle(freeze)}>
           {freeze.reason}
@@ -152,7 +143,39 @@ export function PublishOptions({ plan, blockedHint, canSchedule = true }: Publis
       {input.method === "emergency" && (
         <EmergencyField reason={input.emergencyReason} onInput={(emergencyReason) => change({ emergencyReason })} />
       )}
-      {plan.warnings.notice}
+    </>
+  );
+}
+
+export function PublishOptions(props: PublishOptionsProps): JSX.Element {
+  const { server, refusals, protection } = props.plan;
+  const { changes = [], warnings } = server.shown ?? {};
+  const pending = new Map(
+    changes.flatMap((change) => change.rollouts.filter((it) => it.state === "pending").map((it) => [it.id, change])),
+  );
+  // The form names the rollout that holds the lock.
+  const errors = refusals.filter((it) => it.errorCode !== "in_rollout" || protection.lockedBy === undefined);
+  return (
+    <div class="publish-options">
+      <Findings changes={changes} force={server.force} />
+      {errors.length > 0 && (
+        <Alert tone="bad">
+          {errors.map(({ part, message }) => (
+            <div key={part + message}>
+              {changes.length > 1 && part > 0 && `${changes[part - 1]?.id}: `}
+              {message}
+            </div>
+          ))}
+        </Alert>
+      )}
+      {[...pending].map(([id, { namespace }]) => (
+        <Alert key={id} tone="warn" actions={viewRollout(namespace, id)}>
+          {t("errorOpenRollout", { rollout: String(id) })}
+        </Alert>
+      ))}
+      <MethodForm {...props} />
+      <ServerWarnings warnings={warnings} />
+      {server.error !== undefined && <PlanFailure error={server.error} onRetry={server.refetch} />}
     </div>
   );
 }

@@ -2,11 +2,11 @@
 
 import { useState } from "preact/hooks";
 
-import { hasErrorCode, isBlockedWrite } from "../../api/client.ts";
+import { type ApiError, hasErrorCode, isBlockedWrite, isConflict } from "../../api/client.ts";
 import { applyChanges, type ConfigKey, type ConfigWrite } from "../../api/configs.ts";
-import { getListeners } from "../../api/listeners.ts";
-import { isPolicyKey } from "../../api/policy.ts";
-import { awaitsReview, createRollout, type Rollout, type StrategyChoice } from "../../api/rollouts.ts";
+import { type Plan, refusalError } from "../../api/plan.ts";
+import { getPolicy } from "../../api/policy.ts";
+import { awaitsReview, createRollout, type Rollout, type Strategy, type StrategyChoice } from "../../api/rollouts.ts";
 import { showToast } from "../../components/toast.tsx";
 import { configDraftKey } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
@@ -16,10 +16,10 @@ import { md5 } from "../../md5.ts";
 import { navigate } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 import { DEFAULT_STEPS, parseSteps, type StepInput } from "./custom_steps.tsx";
-import { type LoadWrites, type PolicyWarnings, usePolicyWarnings } from "./dry_run.tsx";
 import { isValidReason } from "./note_field.tsx";
 import { parseProbe, withProbe } from "./probe_gate.ts";
-import { isProtected, loadProtection, type Protection, UNPROTECTED } from "./protection.ts";
+import { isProtected, loadProtection, type Protection, protectionOf } from "./protection.ts";
+import { type PlanSource, type ServerPlan, useServerPlan } from "./server_plan.ts";
 
 export type PublishMethod = "now" | "scheduled" | "staged" | "emergency";
 
@@ -44,20 +44,14 @@ const STANDARD = "standard";
 /** The value of `strategy` that selects the typed steps. */
 export const CUSTOM_STRATEGY = "";
 
-interface PlanOptions {
+type Strategies = Record<string, Strategy>;
+
+interface PlanOptions extends PlanSource {
   offers?: keyof typeof OFFERS;
   /** Whether the changes can be staged. */
   canStage?: boolean;
   /** The existing configs that are updated. Only they are staged. The default is all, if `canStage` is set. */
   updated?: readonly ConfigKey[];
-  /** Allows a change to the policy to end a freeze. */
-  endFreeze?: true | undefined;
-  /** Replaces the policy's number of approvals. */
-  approvals?: number | undefined;
-  /** Returns the writes to submit. It is called only if they change a policy, whose dry run names affected rollouts. */
-  writes?: LoadWrites;
-  /** Changes whenever the result of `writes` does. */
-  edition?: unknown;
 }
 
 /** The form's state. */
@@ -75,7 +69,12 @@ export interface PlanInput {
 export type Outcome = { revision: number; rollout?: undefined } | { revision?: undefined; rollout: Rollout };
 
 export interface PublishPlan {
+  server: ServerPlan;
+  /** The errors that the write would get, whichever method is chosen. */
+  refusals: ApiError[];
   protection: Protection;
+  /** The strategies to choose from. Empty while the policy is unknown. */
+  strategies: Strategies;
   /** The methods to show, and why each cannot be used, if so. */
   choices: { method: PublishMethod; deniedReason: string | undefined }[];
   /** The form's state, with defaults filled in. `method` is `undefined` if the write is blocked. */
@@ -85,7 +84,6 @@ export interface PublishPlan {
   probeError: string | undefined;
   /** The configs of a staged change that no client listens to. */
   unheard: ConfigKey[];
-  warnings: PolicyWarnings;
   isReady: boolean;
   isRollout: boolean;
   isEmergency: boolean;
@@ -96,7 +94,12 @@ export interface PublishPlan {
   submit: (writes: ConfigWrite[], note: string) => Promise<Outcome>;
 }
 
-function listChoices(keys: readonly ConfigKey[], protection: Protection, options: PlanOptions): PublishPlan["choices"] {
+function listChoices(
+  keys: readonly ConfigKey[],
+  protection: Protection,
+  strategies: Strategies,
+  options: PlanOptions,
+): PublishPlan["choices"] {
   const { offers = "required", canStage = false } = options;
   const hasSteps = offers === "request" && canStage && protection.strategy !== undefined;
   const { methods, mayRequest } = OFFERS[hasSteps ? "requiredSteps" : offers];
@@ -117,9 +120,7 @@ function listChoices(keys: readonly ConfigKey[], protection: Protection, options
   const isShown = (method: PublishMethod) =>
     method === "emergency"
       ? isProtected(protection) && protection.canBypass
-      : method === "now" ||
-        isProtected(protection) ||
-        (offers === "all" && Object.keys(protection.strategies).length > 0);
+      : method === "now" || isProtected(protection) || (offers === "all" && Object.keys(strategies).length > 0);
   return methods
     .filter((method) => isShown(method) && (method !== "staged" || canStage || offers === "all"))
     .map((method) => ({ method, deniedReason: reasons[method] || undefined }));
@@ -143,11 +144,11 @@ function checkProbe({ method, probe, strategy }: PlanInput, protection: Protecti
 }
 
 /** Returns `undefined` while a step is incomplete. A strategy with a health path is sent inline. */
-function chooseStrategy({ strategy, steps, probe }: PlanInput, protection: Protection): StrategyChoice | undefined {
+function chooseStrategy({ strategy, steps, probe }: PlanInput, strategies: Strategies): StrategyChoice | undefined {
   const gate = parseProbe(probe.trim());
   if (strategy !== CUSTOM_STRATEGY && gate === undefined) return strategy;
   // The policy can redefine `standard`, whose steps and gates are kept.
-  const base = strategy === CUSTOM_STRATEGY ? parseSteps(steps) : protection.strategies[strategy];
+  const base = strategy === CUSTOM_STRATEGY ? parseSteps(steps) : strategies[strategy];
   return base && gate ? withProbe(base, gate) : base;
 }
 
@@ -158,20 +159,38 @@ const ACTIONS = {
   emergency: "publishEmergency",
 } as const;
 
-/** Returns the configs for which every node reports no listeners. */
-async function findUnheard(keys: readonly ConfigKey[], signal: AbortSignal): Promise<ConfigKey[]> {
-  const found = await Promise.all(keys.map((it) => getListeners(it, signal).catch(() => undefined)));
-  return keys.filter((_, index) => found[index]?.total === 0 && found[index].silentNodes === 0);
+/** Returns the updated configs for which every node reports no listeners. */
+const findUnheard = ({ changes, silentNodes }: Plan): ConfigKey[] =>
+  changes.filter((it) => silentNodes === 0 && it.action === "update" && it.listeners?.total === 0);
+
+/**
+ * Returns the refusals that no publish method avoids. A failed precondition is left to the write, because each dialog
+ * recovers from that in its own way.
+ */
+function listRefusals(plan: Plan | undefined, protection: Protection): ApiError[] {
+  const objection = plan?.policy && !isProtected(protection) ? [plan.policy.reason] : [];
+  return [...(plan?.refusals ?? []), ...objection].map(refusalError).filter((it) => !isFailedPrecondition(it));
 }
 
+const isFailedPrecondition = (error: ApiError): boolean => isConflict(error) && error.part > 0;
+
 export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions = {}): PublishPlan {
-  const query = useQuery((signal) => loadProtection(keys, signal), [keys.map(configDraftKey).join(" ")]);
+  const server = useServerPlan(options);
+  const unplanned = useQuery(
+    async (signal) => (options.writes ? undefined : loadProtection(keys, signal)),
+    [keys.map(configDraftKey).join(" ")],
+  );
   const [typed, setTyped] = useState<Partial<PlanInput>>({});
   const [nonce] = useState(() => crypto.getRandomValues(new Uint32Array(4)).join("-"));
-  // The server enforces the policy, so an ordinary write is offered while the policy is unknown.
-  const loaded = query.data ?? UNPROTECTED;
-  const protection = { ...loaded, approvals: options.approvals ?? loaded.approvals };
-  const choices = protection.lockedBy === undefined ? listChoices(keys, protection, options) : [];
+  const protection = unplanned.data ?? protectionOf(server.shown);
+  const refusals = listRefusals(server.shown, protection);
+  const namespace = options.offers === "all" || isProtected(protection) ? keys[0]?.namespace : undefined;
+  const policy = useQuery(
+    async (signal) => (namespace === undefined ? undefined : getPolicy(namespace, signal)),
+    [namespace],
+  );
+  const strategies = policy.data?.strategies ?? {};
+  const choices = protection.lockedBy === undefined ? listChoices(keys, protection, strategies, options) : [];
   const allowed = choices.filter((it) => it.deniedReason === undefined).map((it) => it.method);
   // If the user's choice is no longer allowed, never fall back to another one: it could publish to all clients.
   const method = allowed.find((it) => (typed.method === undefined ? it !== "emergency" : it === typed.method));
@@ -188,23 +207,25 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   const notBefore = isTimed ? fromLocalInput(input.start) : undefined;
   const startError = isTimed ? checkStart(notBefore, protection) : undefined;
   const probeError = checkProbe(input, protection);
-  const strategy = method === "staged" ? chooseStrategy(input, protection) : undefined;
-  const staged = method === "staged" ? (options.updated ?? keys) : [];
-  const unheard = useQuery((signal) => findUnheard(staged, signal), [staged.map(configDraftKey).join(" ")]).data;
+  const strategy = method === "staged" ? chooseStrategy(input, strategies) : undefined;
   const isEmergency = method === "emergency";
   const emergency = isEmergency ? input.emergencyReason.trim() : undefined;
   const isRollout = method !== undefined && !isEmergency && (method !== "now" || isProtected(protection));
   const label = isRollout && protection.approvals > 0 ? "requestApproval" : method && ACTIONS[method];
-  const warnings = usePolicyWarnings(keys.some(isPolicyKey) ? options.writes : undefined, options.edition);
 
-  const send = async (writes: ConfigWrite[], reason: string): Promise<Outcome> => {
-    if (!isRollout) return { revision: await applyChanges(writes, reason, emergency, options.endFreeze) };
-    const request = { writes, strategy, notBefore, reason, endFreeze: options.endFreeze };
+  const send = async (writes: ConfigWrite[], note: string): Promise<Outcome> => {
+    const { endFreeze } = options;
+    const expected = await server.confirm(writes);
+    if (!isRollout) return { revision: await applyChanges(writes, { note, emergency, endFreeze, expected }) };
+    const request = { writes, strategy, notBefore, reason: note, endFreeze };
     // Retrying after a lost response finds the same rollout, unless the user has edited the request.
-    return { rollout: await createRollout(request, md5(nonce + JSON.stringify(request))) };
+    return { rollout: await createRollout({ ...request, expected }, md5(nonce + JSON.stringify(request))) };
   };
   return {
+    server,
+    refusals,
     protection,
+    strategies,
     choices,
     input,
     // The start time's default depends on the method.
@@ -212,11 +233,11 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
       setTyped(({ start, ...rest }) => ({ ...rest, ...(!part.method && start !== undefined && { start }), ...part })),
     startError,
     probeError,
-    unheard: unheard ?? [],
-    warnings,
+    unheard: server.shown ? findUnheard(server.shown) : [],
     isReady:
       method !== undefined &&
-      !warnings.isLoading &&
+      server.isReady &&
+      refusals.length === 0 &&
       startError === undefined &&
       probeError === undefined &&
       (method !== "staged" || strategy !== undefined) &&
@@ -227,7 +248,8 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     action: label && t(label),
     submit: (writes, note) =>
       send(writes, note).catch((error: unknown) => {
-        if (isBlockedWrite(error)) query.refetch();
+        if (isBlockedWrite(error)) policy.refetch();
+        if (isBlockedWrite(error) || isConflict(error)) server.refetch();
         // A conflict that names no change is not a failed precondition, so the dialog must show its reason.
         const isOtherConflict = isRollout && hasErrorCode(error, "conflict") && error.part === 0;
         throw isOtherConflict ? new Error(error.message, { cause: error }) : error;

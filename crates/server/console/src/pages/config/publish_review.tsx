@@ -9,7 +9,7 @@ import { type Config, type ConfigKey, getConfig } from "../../api/configs.ts";
 import { isPolicyKey } from "../../api/policy.ts";
 import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
-import { DiffView, SyntaxAlert, waitForEditor } from "../../components/code.tsx";
+import { DiffView, waitForEditor } from "../../components/code.tsx";
 import { Dialog } from "../../components/dialog.tsx";
 import { configFacts, Facts } from "../../components/facts.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -25,7 +25,6 @@ import {
   setDraft,
   versionOf,
 } from "../../drafts.ts";
-import { useSyntaxCheck } from "../../editor/validate.ts";
 import { checkedFormat, typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
@@ -34,6 +33,7 @@ import { navigate } from "../../router.ts";
 import { hasQuorum } from "../../status.ts";
 import { MergeSummary } from "./conflicts.tsx";
 import { getAudience, recipients, trackDelivery } from "./delivery.ts";
+import { hasMistake } from "./findings.tsx";
 import { GrayTargets, parseTarget, targetInputOf } from "./gray_targets.tsx";
 import { configHref } from "./links.ts";
 import { MetadataDiff } from "./metadata_diff.tsx";
@@ -43,9 +43,8 @@ import { isProtected } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, usePublishPlan } from "./publish_plan.ts";
 import { ReachNotes } from "./reach_notes.tsx";
-import { Recipients } from "./recipients.tsx";
+import { notifiedBy, Recipients } from "./recipients.tsx";
 import { RevealGate } from "./reveal.tsx";
-import { UnmatchedRules } from "./unmatched_rules.tsx";
 
 const TEXT = {
   publish: { title: "publishTitle", action: "publish", done: "publishedOne" },
@@ -101,14 +100,15 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   const shown = result.current();
   const type = typeToSend(key.id, shown.type, result.draft);
   const format = checkedFormat(key.id, type);
-  const problem = useSyntaxCheck({ ...shown, type: format }, Infinity);
   const isGray = kind === "startGray" || kind === "editGray";
   const plan = usePublishPlan([key], {
     offers: isGray ? "none" : kind === "promote" ? "required" : "all",
     canStage: live !== undefined && !isPolicyKey(key),
-    writes: () => (isGray ? [] : [{ key, live, desired: { ...shown, type } }]),
-    edition: shown.content,
+    // A gray release has the same findings and the same protection as a publish of its content.
+    writes: () => [{ key, live, desired: { ...shown, type } }],
+    edition: useMemo(() => ({}), [shown.content, result.merged]),
   });
+  const planned = plan.server.shown?.changes[0];
   const listeners = audience?.listeners.items ?? [];
   const parsed = parseTarget(
     targetInput,
@@ -117,7 +117,9 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   const target = isGray ? parsed.target : undefined;
   const isTargetMissing = isGray && target === undefined;
   const isAudienceKnown = !isTargetMissing && !(target && "labels" in target);
-  const notified = audience && isAudienceKnown ? recipients(audience, target) : undefined;
+  const named = audience && isAudienceKnown ? recipients(audience, target) : undefined;
+  const counted = notifiedBy(plan.server.shown);
+  const notified = isGray ? named : counted && { ...named, ...counted };
 
   const submit = async () => {
     await waitForEditor();
@@ -160,19 +162,14 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   };
   const overwrites = result.overwrites && live !== undefined;
   const isRecreating = live === undefined && result.draft.origin !== undefined && !isGray;
-  const usual = plan.action ?? t(isRecreating ? "recreate" : TEXT[kind].action);
-  const action =
-    overwrites && plan.action === undefined
-      ? t(isGray ? "grayOverwrite" : "overwrite")
-      : problem === undefined
-        ? usual
-        : t("actAnyway", { action: usual });
+  const usual = overwrites ? (isGray ? "grayOverwrite" : "overwrite") : isRecreating ? "recreate" : TEXT[kind].action;
+  const isDangerous = overwrites || plan.isEmergency || (planned !== undefined && hasMistake(planned));
   return (
     <>
       <div class="body review">
         <Facts facts={configFacts(key)} isInline />
         {kind === "promote" && <p>{t("grayPromoteDetail")}</p>}
-        {!isGray && audience?.releases.some((it) => it.name !== release?.name) && <p>{t("grayClientsUnaffected")}</p>}
+        {!isGray && planned?.grayReleases.some((it) => it !== release?.name) && <p>{t("grayClientsUnaffected")}</p>}
         {isGray && (
           <GrayTargets
             input={targetInput}
@@ -204,8 +201,6 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
           label={t("editorLabel", { name: key.id })}
           onChange={shown.encryptedDataKey === "" ? edit : undefined}
         />
-        <SyntaxAlert format={format} problem={problem} />
-        <UnmatchedRules configKey={key} content={shown.content} />
         <ReachNotes
           subject={() => ({ drafts: [textDraft(key, shown.content, type)] })}
           deps={[shown.content, type, live]}
@@ -230,12 +225,12 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
         )}
         <button
           type="button"
-          class={overwrites || problem !== undefined || plan.isEmergency ? "button danger" : "button primary"}
+          class={isDangerous ? "button danger" : "button primary"}
           disabled={isBusy || isTargetMissing || !plan.isReady || !isValidNote(note) || !hasQuorum.value}
           // The second click of a double click could confirm a merge that the user has not seen.
           onClick={(event) => event.detail <= 1 && start()}
         >
-          {action}
+          {plan.action ?? t(usual)}
         </button>
       </footer>
     </>

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { dryRunRollback, type Redelivery, rollBack } from "../../api/rollback.ts";
+import { dryRunRedelivery, type Redelivery, rollBack } from "../../api/rollback.ts";
 import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { showToast } from "../../components/toast.tsx";
@@ -81,7 +81,7 @@ export function Recovery({ restartAddresses, unrecovered, redelivery }: Recovery
 export function RollbackRecovery(): JSX.Element {
   const revision = Number(queryParam("rollback"));
   const { data } = useQuery(
-    async (signal) => (revision > 0 ? dryRunRollback({ redeliver: revision }, {}, signal) : {}),
+    async (signal) => (revision > 0 ? dryRunRedelivery(revision, signal) : {}),
     [revision],
   );
   return <Recovery {...data} />;

@@ -1,132 +1,111 @@
 // The Roll back dialog. It undoes one change or a whole revision, or returns a config to an earlier version.
 
 import type { ComponentChildren, JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 
-import { type ApiError, errorMessage, hasErrorCode, isConflict, isPolicyRejection } from "../../api/client.ts";
-import { getConfig } from "../../api/configs.ts";
-import { type Change, getHistoryRecord, listRevision, type Operation, OPERATIONS } from "../../api/history.ts";
-import { getMaskedVersion } from "../../api/masking.ts";
+import { type ApiError, errorMessage, hasErrorCode, isBlockedWrite, isConflict, isNotFound } from "../../api/client.ts";
+import { type Change, listRevision } from "../../api/history.ts";
+import { type Plan, type PlannedConfig, refusalError } from "../../api/plan.ts";
 import { storedDraft } from "../../api/reach.ts";
-import { rollBack, type RollbackTarget } from "../../api/rollback.ts";
-import { actOnRollout, type Rollout } from "../../api/rollouts.ts";
+import { planRollback, rollBack, type RollbackTarget } from "../../api/rollback.ts";
+import { actOnRollout, getRollout, type Rollout } from "../../api/rollouts.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { configFacts, type Fact } from "../../components/facts.tsx";
-import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { configDraftKey } from "../../drafts.ts";
-import { type Query, useQuery } from "../../hooks/query.ts";
-import { t } from "../../i18n.ts";
-import { can } from "../../permissions.ts";
+import { useQuery } from "../../hooks/query.ts";
+import { formatList, t, translateCode } from "../../i18n.ts";
 import { navigate, queryParam, updateQuery } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
-import { getAudience, recipients, trackDelivery } from "./delivery.ts";
-import { dryRunFailure, ServerWarnings } from "./dry_run.tsx";
-import { MaskedOrPlainDiff } from "./masked_diff.tsx";
-import { VersionDiff } from "./metadata_diff.tsx";
+import { trackDelivery } from "./delivery.ts";
+import { Findings, PlanFailure, ServerWarnings, viewRollout } from "./findings.tsx";
+import { TextDiffView } from "./masked_diff.tsx";
 import { EmergencyField, isValidNote, isValidReason, NoteField } from "./note_field.tsx";
+import { protectionOf } from "./protection.ts";
 import { requirementText } from "./publish_options.tsx";
 import { ReachNotes } from "./reach_notes.tsx";
-import { Recipients } from "./recipients.tsx";
-import { planRollback } from "./rollback_plan.ts";
+import { notifiedBy, Recipients } from "./recipients.tsx";
+import { MaskingNotice } from "./reveal.tsx";
 import { ConfigNames } from "./undo.tsx";
 
-/** The effect of undoing each operation. */
+type Action = PlannedConfig["action"];
+
+const ROLL_BACK = { title: "rollBackTitle", action: "rollBack", done: "rolledBackOne" } as const;
+/** The text for each action of a rollback. */
 const EFFECTS = {
-  created: { title: "deleteOneTitle", action: "remove", done: "deletedOne" },
-  updated: { title: "rollBackTitle", action: "rollBack", done: "rolledBackOne" },
-  earlier: { title: "rollBackTitle", action: "rollBack", done: "rolledBackOne" },
-  deleted: { title: "restoreTitle", action: "restoreDeleted", done: "restoredOne" },
+  delete: { title: "deleteOneTitle", action: "remove", done: "deletedOne" },
+  update: ROLL_BACK,
+  unchanged: ROLL_BACK,
+  create: { title: "restoreTitle", action: "restoreDeleted", done: "restoredOne" },
 } as const;
 
-export const undoLabel = (change: Change): string => t(EFFECTS[change.operation].action);
+/** The action that undoes each operation of the history or of a rollout. */
+const UNDOING = {
+  created: "delete",
+  create: "delete",
+  updated: "update",
+  update: "update",
+  earlier: "update",
+  deleted: "create",
+  remove: "create",
+} as const;
 
-const restoredVersion = (change: Change) =>
-  change.operation === "created" ? "absent" : (`history:${change.number}` as const);
+export const undoLabel = (change: Change): string => t(EFFECTS[UNDOING[change.operation]].action);
 
-const undoDraft = (change: Change) => storedDraft(change, restoredVersion(change));
+const undoDraft = (it: PlannedConfig) =>
+  storedDraft(it, it.action === "delete" || !it.historyId ? "absent" : `history:${it.historyId}`);
 
-const previewNames = (change: Change) =>
-  [t("currentVersion"), t(change.operation === "created" ? "operation_deleted" : "versionToPublish")] as const;
+/** The messages that name metadata fields, if their keys differ from the server's names. */
+const FIELD_LABELS: Record<string, string> = { type: "format", app: "application" };
 
-function PlainPreview({ change }: { change: Change }): JSX.Element {
-  const isDeleting = change.operation === "created";
-  const query = useQuery(
-    (signal) =>
-      Promise.all([
-        getConfig(change, signal),
-        isDeleting ? undefined : getHistoryRecord(change, change.number, signal),
-      ]),
-    [],
-  );
-  return (
-    <LoadState query={query}>
-      {([before, after]) => <VersionDiff id={change.id} names={previewNames(change)} before={before} after={after} />}
-    </LoadState>
-  );
-}
-
-function Preview({ change }: { change: Change }): JSX.Element {
-  const request = { key: change, from: "current", to: restoredVersion(change) } as const;
+function Preview({ change, notice }: { change: PlannedConfig; notice: ComponentChildren }): JSX.Element {
+  const { id, action, diff, changedMetadata, grayReleases } = change;
+  const isDeleting = action === "delete";
+  const fields = changedMetadata.map((it) => translateCode(FIELD_LABELS[it] ?? it, it));
+  const names = [t("currentVersion"), t(isDeleting ? "operation_deleted" : "versionToPublish")] as const;
   return (
     <>
-      {change.operation === "created" && <Alert tone="warn">{t("undoDeletes")}</Alert>}
-      <MaskedOrPlainDiff request={request} names={previewNames(change)}>
-        <PlainPreview change={change} />
-      </MaskedOrPlainDiff>
+      {isDeleting && <Alert tone="warn">{t("undoDeletes")}</Alert>}
+      {notice}
+      {diff && <TextDiffView id={id} type="text" names={names} diff={diff} />}
+      {action === "unchanged" && <p class="muted">{t("plan_identical")}</p>}
+      {fields.length > 0 && <p>{t("alsoChanges", { list: formatList(fields) })}</p>}
+      {grayReleases.length > 0 && <p>{t(isDeleting ? "deleteStopsGray" : "grayClientsUnaffected")}</p>}
     </>
   );
 }
 
-function effectBadge({ operation }: { operation: Operation }): JSX.Element {
-  return <Badge tone={operation === "created" ? "bad" : "neutral"}>{t(EFFECTS[operation].action)}</Badge>;
+function effectBadge({ action }: { action: Action }): JSX.Element {
+  return <Badge tone={action === "delete" ? "bad" : "neutral"}>{t(EFFECTS[action].action)}</Badge>;
 }
 
-const effectOf = (change: Change): JSX.Element => (
-  <>
-    <NamespaceLabel id={change.namespace} hasId /> {effectBadge(change)}
-  </>
-);
-
-function describeFailure(error: unknown, target: RollbackTarget, name: string): string | undefined {
+function describeFailure(error: unknown, target: RollbackTarget, name: string): string {
   // The usual messages of these codes refer to the configuration's page.
   if (hasErrorCode(error, "approval_required", "rollout_required")) return t("methodNeedsRollout");
-  if (!hasErrorCode(error, "conflict")) return undefined;
+  if (!hasErrorCode(error, "conflict")) return errorMessage(error);
   if ("rollout" in error.details) return t("errorOpenRollout", error.details);
   // A conflict that names no change is not a failed precondition.
-  if (error.part === 0) return undefined;
+  if (error.part === 0) return error.message;
   return "force" in target ? t("changedDuringReview", { name }) : t("undoConflict");
 }
 
 /** Explains why the policy blocks a plain rollback. */
-function describeBlock(blockedBy: ApiError, approvals: number): string {
-  const requirement = requirementText({ approvals, strategy: blockedBy.details["strategy"] });
+function describeBlock(blockedBy: ApiError, plan: Plan): string {
+  const requirement = requirementText(protectionOf(plan));
   if (!hasErrorCode(blockedBy, "frozen", "policy_invalid")) return requirement;
   const freezeReason = blockedBy.details["reason"];
   return [blockedBy.message, freezeReason && `(${freezeReason})`, requirement].filter(Boolean).join(" ");
 }
 
-const viewRollout = (namespace: string, id: number): JSX.Element | false =>
-  id > 0 && (
-    <a class="button small" href={rolloutHref({ namespace, id })}>
-      {t("viewRollout")}
-    </a>
-  );
-
 /** Lists the other configs that the rollout's revert changes. */
-function WholeRollout({ rollout, undone }: { rollout: Rollout; undone: Change[] }): JSX.Element {
+function WholeRollout({ rollout, undone }: { rollout: Rollout; undone: PlannedConfig[] }): JSX.Element {
   const { namespace, changes, id } = rollout;
   const listed = new Set(undone.map(configDraftKey));
-  const configs = changes.map(({ group, dataId, operation }) => ({
-    namespace,
-    group,
-    id: dataId,
-    operation: OPERATIONS[operation],
-  }));
+  const configs = changes.map((it) => ({ namespace, group: it.group, id: it.dataId, action: UNDOING[it.operation] }));
   return (
     <Alert actions={viewRollout(namespace, id)}>
       {t("revertAlsoChanges", { id: String(id) })}
@@ -135,38 +114,42 @@ function WholeRollout({ rollout, undone }: { rollout: Rollout; undone: Change[] 
   );
 }
 
-interface Subject {
+interface RollbackProps {
   target: RollbackTarget;
-  /** The changes whose stored versions are restored. */
-  undone: Change[];
   /** Identifies the change or the version. */
   fact: Fact;
-}
-
-interface ConfirmationProps extends Subject {
   /** Runs after a rollback that took effect. */
   onRolledBack?: () => void;
-  onConflict?: () => void;
   onClose: () => void;
   children?: ComponentChildren;
 }
 
-function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JSX.Element {
+interface ConfirmationProps extends RollbackProps {
+  plan: Plan;
+  /** False while another plan loads, or if that has failed. */
+  isCurrent: boolean;
+  /** The rollout whose revert undoes this change and others without approval. */
+  revertible: Rollout | undefined;
+  isRevealed: boolean;
+  onReveal: (isRevealed: boolean) => void;
+  onOutdated: () => void;
+}
+
+function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: ConfirmationProps): JSX.Element {
   const [note, setNote] = useState("");
   const [wantsBypass, setWantsBypass] = useState(false);
   const [reason, setReason] = useState("");
-  const subject = JSON.stringify(target);
-  const query = useQuery((signal) => planRollback(target, undone, signal), [subject]);
-  const { usual, blockedBy, bypass, revertible } = query.data ?? {};
-  const isEmergency = wantsBypass && bypass !== undefined;
-  const isRequest = blockedBy !== undefined && !isEmergency;
-  const { result, error } = (isEmergency ? bypass : usual) ?? {};
-  const single = undone.length === 1 ? undone[0] : undefined;
-  const namespace = undone[0]?.namespace ?? "";
-  const names = { n: undone.length, name: single?.id ?? "", namespace: namespaceName(namespace) };
-  const readable = can("r", { namespace, kind: "configs" }) ? single : undefined;
-  const audience = useQuery(async (signal) => readable && getAudience(readable, signal), [subject]).data;
-  const listeners = audience && recipients(audience, undefined);
+  const [selected, setSelected] = useState("");
+  const { changes, policy, expected, revertedRollout } = plan;
+  const isEmergency = wantsBypass && policy?.mayBypass === true;
+  const isRequest = Boolean(policy) && !isEmergency;
+  const refusal = plan.refusals[0] ?? (isRequest ? policy?.approvalRefusal : undefined);
+  const count = changes.length + plan.hidden;
+  const single = count === 1 ? changes[0] : undefined;
+  const shown = single ?? changes.find((it) => configDraftKey(it) === selected);
+  const namespace = changes[0]?.namespace ?? "";
+  const names = { n: count, name: single?.id ?? "", namespace: namespaceName(namespace) };
+  const listeners = shown && notifiedBy(plan, changes.indexOf(shown));
 
   const finish = (revision: number) => {
     updateQuery({ rollback: String(revision) });
@@ -174,18 +157,16 @@ function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JS
   };
   const submit = async () => {
     const emergency = isEmergency ? reason.trim() : undefined;
-    const options = { note: note || undefined, emergency, requestApproval: isRequest || undefined };
+    const options = { note: note || undefined, emergency, requestApproval: isRequest || undefined, expected };
     const done = await rollBack(target, options).catch((cause: unknown) => {
-      // The policy has changed since the dry run.
-      if (isPolicyRejection(cause)) query.refetch();
-      if (isConflict(cause)) props.onConflict?.();
-      throw new Error(describeFailure(cause, target, names.name) ?? errorMessage(cause), { cause });
+      if (isBlockedWrite(cause) || isConflict(cause)) props.onOutdated();
+      throw new Error(describeFailure(cause, target, names.name), { cause });
     });
     // The server may have returned an open rollout with the same changes, so its page reports the state.
     if (done.rollout !== undefined) return navigate(rolloutHref({ namespace, id: done.rollout }));
     finish(done.revision);
-    const message = t(single ? EFFECTS[single.operation].done : "undoneMany", names);
-    if (!single || !listeners || single.operation === "created") return void showToast(message);
+    const message = t(single ? EFFECTS[single.action].done : "undoneMany", names);
+    if (!single || !listeners || single.action === "delete") return void showToast(message);
     const delivery = { key: single, target: undefined, expected: listeners.total, message, undo: undefined };
     trackDelivery(delivery).catch(() => undefined);
   };
@@ -194,22 +175,34 @@ function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JS
     showToast(t("rolloutDone_revert", { name: rolloutName(id) }));
   };
 
-  const deletions = undone.filter((it) => it.operation === "created").length;
-  const manyAction = deletions === 0 ? "undoMany" : deletions === undone.length ? "deleteMany" : "undoAndDelete";
-  const directAction = single ? undoLabel(single) : t(manyAction, { n: deletions || undone.length });
-  const approvals = usual?.result?.requiredApprovals ?? Number(blockedBy?.details["approvals"] ?? 0);
-  const requestAction = t(approvals > 0 ? "requestApproval" : "createRollout");
-  const retry = (
-    <button type="button" class="button small" onClick={query.refetch}>
-      {t("retry")}
-    </button>
+  const deletions = changes.filter((it) => it.action === "delete").length;
+  const manyAction = deletions === 0 ? "undoMany" : deletions === count ? "deleteMany" : "undoAndDelete";
+  const directAction = t(single ? EFFECTS[single.action].action : manyAction, { n: deletions || count });
+  const requestAction = t(policy?.approvals ? "requestApproval" : "createRollout");
+  const warnings = new Set([...(plan.warnings ?? []), ...(isRequest ? (policy?.approvalWarnings ?? []) : [])]);
+  const detail = (it: PlannedConfig) => (
+    <>
+      <NamespaceLabel id={it.namespace} hasId /> {effectBadge(it)}{" "}
+      {it.isConflict && <Badge tone="warn">{t("conflictBadge")}</Badge>}{" "}
+      {it.diff && (
+        <button type="button" class="link" aria-pressed={it === shown} onClick={() => setSelected(configDraftKey(it))}>
+          {t("viewDiff")}
+        </button>
+      )}
+    </>
   );
-  // Only the dry run of a direct write is certain to name the rollouts that a policy's rollback affects.
-  const warnings = new Set([result, bypass?.result].flatMap((it) => it?.warnings ?? []));
-  const isAccepted = usual !== undefined && error === undefined;
+  // A reveal applies to the whole plan, so it is offered only for one config.
+  const notice = single?.diff && (single.diff.isMasked || isRevealed) && (
+    <MaskingNotice
+      isRevealed={isRevealed}
+      mayReveal={single.diff.mayReveal}
+      onToggle={() => props.onReveal(!isRevealed)}
+    />
+  );
+  const isAccepted = props.isCurrent && count > 0 && !refusal;
   return (
     <ConfirmDialog
-      title={t(single ? EFFECTS[single.operation].title : "undoManyTitle", names)}
+      title={t(single ? EFFECTS[single.action].title : "undoManyTitle", names)}
       action={isEmergency ? t("publishEmergency") : isRequest ? requestAction : directAction}
       otherAction={
         revertible && {
@@ -219,52 +212,79 @@ function Confirmation({ target, undone, fact, ...props }: ConfirmationProps): JS
         }
       }
       facts={[...(single ? configFacts(single) : []), fact]}
-      size={single ? "large" : "medium"}
+      size={shown ? "large" : "medium"}
       isDangerous={isEmergency || (deletions > 0 && !isRequest)}
       isReady={isAccepted && isValidNote(note) && (!isEmergency || isValidReason(reason))}
       onDone={submit}
       onClose={props.onClose}
     >
-      {single ? <Preview key={subject} change={single} /> : <ConfigNames configs={undone} detail={effectOf} />}
+      {!single && <ConfigNames configs={changes} detail={detail} />}
+      {shown && <Preview change={shown} notice={notice} />}
       {props.children}
       {listeners && !revertible && <Recipients listeners={listeners} />}
       <div class="publish-options">
-        {result?.revertedRollout !== undefined && (
-          <Alert actions={viewRollout(namespace, result.revertedRollout)}>
-            {t("revertsRollout", { id: String(result.revertedRollout) })}
+        <Findings changes={changes} />
+        {revertedRollout !== undefined && (
+          <Alert actions={viewRollout(namespace, revertedRollout)}>
+            {t("revertsRollout", { id: String(revertedRollout) })}
           </Alert>
         )}
-        {blockedBy && <Alert>{describeBlock(blockedBy, approvals)}</Alert>}
-        {revertible && <WholeRollout rollout={revertible} undone={undone} />}
-        {error && error.errorCode !== blockedBy?.errorCode && (
-          <Alert tone="bad" actions={viewRollout(namespace, Number(error.details["rollout"])) || retry}>
-            {describeFailure(error, target, names.name) ?? dryRunFailure(error)}
+        {policy && <Alert>{describeBlock(refusalError(policy.reason), plan)}</Alert>}
+        {revertible && <WholeRollout rollout={revertible} undone={changes} />}
+        {refusal && refusal.code !== policy?.reason.code && (
+          <Alert tone="bad" actions={viewRollout(namespace, Number(refusal.details["rollout"]))}>
+            {describeFailure(refusalError(refusal), target, names.name)}
           </Alert>
         )}
         <ServerWarnings warnings={[...warnings]} />
-        {bypass && <Checkbox label={t("bypassPolicy")} isChecked={wantsBypass} onChange={setWantsBypass} />}
+        {policy?.mayBypass && <Checkbox label={t("bypassPolicy")} isChecked={wantsBypass} onChange={setWantsBypass} />}
         {isEmergency && <EmergencyField reason={reason} onInput={setReason} />}
       </div>
-      <ReachNotes key={subject} subject={() => ({ drafts: undone.map(undoDraft) })} />
+      <ReachNotes key={count} subject={() => ({ drafts: changes.map(undoDraft) })} />
       <NoteField note={note} onInput={setNote} />
     </ConfirmDialog>
   );
 }
 
-/** Shows the error of a dialog whose subject cannot be read. */
-function Unloaded<T>({ query, onClose }: { query: Query<T>; onClose: () => void }): JSX.Element | null {
-  if (query.error === undefined) return null;
+/** Fetches the plan, and again when the target changes or the write finds the plan outdated. */
+function RollbackDialog({ children, ...props }: RollbackProps): JSX.Element | null {
+  const { target, onClose } = props;
+  const subject = JSON.stringify(target);
+  const [revealed, setRevealed] = useState("");
+  const isRevealed = revealed === subject;
+  const load = async (signal: AbortSignal) => {
+    const plan = await planRollback(target, isRevealed, signal).catch((cause: unknown) => {
+      throw isNotFound(cause) ? new Error(t("versionNotRetained"), { cause }) : cause;
+    });
+    const rollout = plan.policy?.revertRollout;
+    const revertible = rollout ? await getRollout(rollout, signal).catch(() => undefined) : undefined;
+    return { plan, revertible, subject };
+  };
+  const { data, error, isLoading, refetch } = useQuery(load, [subject, isRevealed]);
+  // The dialog keeps its input while the next plan loads.
+  const latest = useRef(data);
+  latest.current = data ?? latest.current;
+  const failure = error !== undefined && <PlanFailure error={error} onRetry={refetch} />;
+  if (latest.current === undefined) {
+    return failure ? (
+      <Dialog title={t("rollBack")} onClose={onClose}>
+        <div class="body last">{failure}</div>
+      </Dialog>
+    ) : null;
+  }
   return (
-    <Dialog title={t("rollBack")} onClose={onClose}>
-      <LoadState query={query}>{() => null}</LoadState>
-    </Dialog>
+    <Confirmation
+      {...props}
+      {...latest.current}
+      isCurrent={data?.subject === subject && !isLoading && !failure}
+      isRevealed={isRevealed}
+      onReveal={(isOn) => setRevealed(isOn ? subject : "")}
+      onOutdated={refetch}
+    >
+      {children}
+      {failure}
+    </Confirmation>
   );
-}
-
-async function loadChanges(revision: number, signal: AbortSignal): Promise<Change[]> {
-  const changes = (await listRevision(revision, signal)).filter((it) => !it.isGray);
-  if (changes.length === 0) throw new Error(t("versionNotRetained"));
-  return changes;
 }
 
 interface UndoProps {
@@ -276,25 +296,19 @@ interface UndoProps {
 
 export function UndoDialog({ revision, change, onClose }: UndoProps): JSX.Element {
   const [includesOthers, setIncludesOthers] = useState(false);
-  const query = useQuery((signal) => loadChanges(revision, signal), [revision]);
-  const changes = query.data;
-  if (changes === undefined) return <Unloaded query={query} onClose={onClose} />;
-  const isRevision = change === undefined || includesOthers;
+  const { data = [] } = useQuery(async (signal) => change && listRevision(revision, signal), [revision]);
+  const n = data.filter((it) => !it.isGray).length;
   return (
-    <Confirmation
-      target={isRevision ? { revision } : { history: change.number }}
-      undone={isRevision ? changes : [change]}
+    <RollbackDialog
+      key={revision}
+      target={change === undefined || includesOthers ? { revision } : { history: change.number }}
       fact={{ label: t("changeRevision"), value: String(revision) }}
       onClose={onClose}
     >
-      {change !== undefined && changes.length > 1 && (
-        <Checkbox
-          label={t("undoWholeRevision", { n: changes.length })}
-          isChecked={includesOthers}
-          onChange={setIncludesOthers}
-        />
+      {n > 1 && (
+        <Checkbox label={t("undoWholeRevision", { n })} isChecked={includesOthers} onChange={setIncludesOthers} />
       )}
-    </Confirmation>
+    </RollbackDialog>
   );
 }
 
@@ -316,16 +330,6 @@ interface VersionProps extends EarlierVersion {
 }
 
 export function RollBackToDialog({ name, replacedBy, ...props }: VersionProps): JSX.Element {
-  const query = useQuery(async (signal) => (await getMaskedVersion(replacedBy, "current", signal))?.revision ?? 0, []);
-  const current = query.data;
-  if (current === undefined) return <Unloaded query={query} onClose={props.onClose} />;
-  return (
-    <Confirmation
-      {...props}
-      target={{ history: replacedBy.number, force: true, expectedRevision: current }}
-      undone={[{ ...replacedBy, operation: "updated" }]}
-      fact={{ label: t("versionToPublish"), value: name }}
-      onConflict={query.refetch}
-    />
-  );
+  const fact = { label: t("versionToPublish"), value: name };
+  return <RollbackDialog {...props} target={{ history: replacedBy.number, force: true }} fact={fact} />;
 }

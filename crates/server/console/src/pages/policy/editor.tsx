@@ -55,7 +55,7 @@ function ReviewDialog(
   const endFreeze = check.endsFreeze || undefined;
   const desired = { ...(base ?? EMPTY_VERSION), type: "json", content, encryptedDataKey: "" };
   const writes = () => [{ key, live: base, desired }];
-  const plan = usePublishPlan([key], { offers: "request", approvals: check.approvals, endFreeze, writes });
+  const plan = usePublishPlan([key], { offers: "request", endFreeze, writes });
   const names = { namespace: namespaceName(namespace) };
   const submit = async () => {
     const { rollout } = await plan.submit(writes(), note).catch((cause: unknown) => {

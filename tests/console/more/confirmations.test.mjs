@@ -25,7 +25,7 @@ test("publishing names the config and namespace, and invalid content looks destr
   await reviewEdit(page, "named.yaml", "a: 1\na: 2\n");
   const dialog = page.getByRole("dialog", { name: "Publish named.yaml to Production" });
   await dialog.getByText("Invalid YAML at line 2:").waitFor();
-  assert.ok(await isDestructive(button(dialog, "Publish anyway")));
+  assert.ok(await isDestructive(button(dialog, "Publish")));
   assert.ok((await dialog.boundingBox()).height < 600, "the dialog is sized to its content");
   await close();
 });

@@ -116,7 +116,9 @@ const COMMENTED = '{\n  // line\n  "a": 1 /* block */\n}';
 test("JSON with comments can be published", async () => {
   await server.publish("commented.json", "{}", { type: "json" });
   const { page, close } = await world.enter(configUrl("commented.json"));
-  await confirm(await reviewEdit(page, "commented.json", COMMENTED), /^Publish/);
+  const form = await reviewEdit(page, "commented.json", COMMENTED);
+  await field(form, "Publish anyway").check();
+  await confirm(form, "Publish");
   assert.equal((await world.live("commented.json")).content, COMMENTED);
   await close();
 });

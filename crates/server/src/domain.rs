@@ -3,7 +3,7 @@
 //!
 //! Each module is a layer. From bottom to top, they are [`operation`], [`events`], [`policy`],
 //! [`integrations`], [`namespace`], [`lock`], [`service_records`], [`clients`], [`discovery`],
-//! [`config`], [`rollout`], [`ai`], [`access`], [`cluster`] and [`reports`]. The table in
+//! [`config`], [`rollout`], [`plan`], [`ai`], [`access`], [`cluster`] and [`reports`]. The table in
 //! `docs/architecture.md` says what belongs in each.
 
 pub mod access;
@@ -17,6 +17,7 @@ pub mod integrations;
 pub(crate) mod lock;
 pub(crate) mod namespace;
 pub mod operation;
+pub mod plan;
 pub mod policy;
 pub mod reports;
 pub mod rollout;

@@ -13,6 +13,7 @@ pub mod config;
 pub mod encryption;
 pub mod integrations;
 pub mod mcp;
+pub mod plan;
 pub mod policy;
 pub mod promotion;
 pub mod reach;

@@ -18,12 +18,12 @@ const KEY_BYTES: usize = 32;
 #[error("line {line}, column {column}: {text}")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct ContentWarning {
-    line: usize,
-    column: usize,
+    pub(crate) line: usize,
+    pub(crate) column: usize,
     /// Kind of mistake, as listed in the validation guide.
     #[cfg_attr(test, schemars(with = "String"))]
-    code: Pitfall,
-    text: String,
+    pub(crate) code: Pitfall,
+    pub(crate) text: String,
 }
 
 impl ContentWarning {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::plan::PlanReport;
 use super::service::ServiceName;
 use crate::domain::clients::usage::observation::Observation;
 use crate::domain::config::key_history::{OldestChange, SkippedChanges, TouchedKeys};
@@ -447,6 +448,9 @@ pub struct ChangesResult {
     /// Warnings about that rollout, or about the pending rollouts that a change of the policy affects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Present in a dry run with plan=true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<PlanReport>,
 }
 
 /// The response of `GET /quorate/v1/events`.

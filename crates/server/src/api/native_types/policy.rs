@@ -111,10 +111,3 @@ pub struct FreezeInEffect {
     /// End, in Unix milliseconds.
     pub until: u64,
 }
-
-/// The response of `POST /quorate/v1/policy/check`.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct PolicyCheckResult {
-    pub warnings: Vec<String>,
-}

@@ -33,6 +33,11 @@ pub(crate) struct Review;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Masked;
 
+/// Marker type for the plan of a change, which read or write permission grants. It grants neither of
+/// them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Preview;
+
 /// A marker type for an [`Action`].
 pub(crate) trait ActionMarker {
     const ACTION: Action;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::authorized::{ActionMarker, Allowed, Resource};
+use super::authorized::{ActionMarker, Allowed, Preview, Resource, Write};
 use crate::auth::denial::clients::{ClientDenial, RequestedKey};
 use crate::auth::denial::denied::Denied;
 use crate::auth::denial::reason::MissingPermission;
@@ -316,6 +316,27 @@ impl Caller {
     ) -> Result<Allowed<A, Vec<K>>, Denied> {
         keys.iter().try_for_each(|key| self.check::<A>(key))?;
         Ok(Allowed::new(keys))
+    }
+
+    /// Authorizes the plan of a change to all of `keys`.
+    ///
+    /// # Errors
+    /// [`Denied`] if the caller may neither read nor write a key.
+    pub(crate) fn authorize_preview<K: Resource>(
+        &self,
+        keys: Vec<K>,
+    ) -> Result<Allowed<Preview, Vec<K>>, Denied> {
+        let mut unreadable = keys.iter().filter(|key| !self.can(*key, Action::Read));
+        unreadable.try_for_each(|key| self.check::<Write>(key))?;
+        Ok(Allowed::new(keys))
+    }
+
+    /// Returns the denial that [`Self::authorize`] would return, without recording it.
+    pub(crate) fn predict_denial<A: ActionMarker>(&self, key: &impl Resource) -> Option<Denied> {
+        let context = self.context.as_ref().filter(|_| !self.can(key, A::ACTION))?;
+        let path = key.resource_path();
+        let missing = MissingPermission::on(path, path.required_action(A::ACTION));
+        Some(context.outcome().err()?.with_reason(&context.session, missing))
     }
 
     /// Authorizes reading `keys`, and drops those that the caller may not read.

@@ -99,10 +99,7 @@ pub(crate) async fn change_with(
 pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), OperationError> {
     for (part, item) in (1..).zip(items) {
         if let ChangeItem::Publish(publish) = item {
-            let Publish { key, content_type, content, metadata, .. } = publish;
-            let data_key = &metadata.encrypted_data_key;
-            let kind = PublishedType { kind: *content_type, is_explicit: !metadata.keeps_type };
-            match content_check::check(node, key, kind, content, data_key).await {
+            match check_content(node, publish).await {
                 Err(OperationError::Invalid { text, .. }) => {
                     return Err(OperationError::Invalid { part, text });
                 }
@@ -114,6 +111,16 @@ pub(crate) async fn check(node: &Node, items: &[ChangeItem]) -> Result<(), Opera
         }
     }
     capacity::check(node, &capacity::parts(items)).await
+}
+
+/// Checks the content of one publish, whose type has been resolved.
+///
+/// # Errors
+/// Those of [`content_check::check`].
+pub(crate) async fn check_content(node: &Node, publish: &Publish) -> Result<(), OperationError> {
+    let Publish { key, content_type, content, metadata, .. } = publish;
+    let kind = PublishedType { kind: *content_type, is_explicit: !metadata.keeps_type };
+    content_check::check(node, key, kind, content, &metadata.encrypted_data_key).await
 }
 
 /// Applies the changes and, if `wait` is set, waits for the listeners of their keys. A dry run does

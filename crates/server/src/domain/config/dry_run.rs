@@ -119,7 +119,8 @@ pub(crate) async fn predict(
         .map(|(ip, count)| (ip.clone(), count.all - count.current))
         .collect();
     let mut warnings = validation::warnings(&key, kind, content.clone()).await;
-    let unmatched = unmatched_rules(node, caller, &key, content).await.unwrap_or_default();
+    let unmatched = unmatched_rules(QuerySnapshot::take(node), caller, &key, content).await;
+    let unmatched = unmatched.unwrap_or_default();
     warnings
         .extend(unmatched.into_iter().map(|it| ContentWarning::whole(Pitfall::UnmatchedRule, it)));
     DryRunReport {
@@ -141,8 +142,8 @@ pub(crate) async fn predict(
 }
 
 /// Describes the validation or masking rules in `content` that match no config.
-async fn unmatched_rules(
-    node: &Node,
+pub(crate) async fn unmatched_rules(
+    state: QuerySnapshot,
     caller: &Caller,
     key: &GroupKey,
     content: Bytes,
@@ -154,7 +155,6 @@ async fn unmatched_rules(
         }
         _ => return None,
     };
-    let state = QuerySnapshot::take(node);
     let caller = caller.clone();
     let bytes = content.len();
     let namespace = NamespaceId::parse(key.namespace()).ok()?;

@@ -194,7 +194,7 @@ pub(crate) async fn by_ip(
 ///
 /// `after` is the revision of a publish. If it is set, each node counts only once it has applied
 /// that revision and notified its listeners.
-async fn count(
+pub(crate) async fn count(
     node: &Node,
     config_keys: &[(GroupKey, Audience)],
     after: Option<Revision>,

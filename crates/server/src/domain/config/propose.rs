@@ -186,7 +186,7 @@ pub(crate) async fn guard(node: &Node, command: Command, deadline: Instant) -> G
 }
 
 /// Returns the command in a form that the policies in `state` do not block, for a dry run.
-pub(super) fn with_current_policies(state: &State, command: Command) -> Command {
+pub(crate) fn with_current_policies(state: &State, command: Command) -> Command {
     if !involves_policy(state, &command) {
         return command;
     }

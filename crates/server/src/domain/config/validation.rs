@@ -50,7 +50,7 @@ use crate::document::readers;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::rule_patterns::{ConfigPattern, InvalidPattern};
 use crate::domain::policy;
-use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
+use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass, WorkError};
 
 /// The data ID of the config that holds a namespace's validation rules.
 pub(crate) const RULES_DATA_ID: &str = "validation.json";
@@ -120,9 +120,14 @@ impl PublishedType {
 
     /// Returns how the type contradicts the extension. A `text` that the request does not state
     /// contradicts nothing, because the extension then decides.
-    fn pitfall(self, key: &GroupKey) -> Option<Pitfall> {
+    pub(crate) fn pitfall(self, key: &GroupKey) -> Option<Pitfall> {
         let pitfall = Pitfall::of_type(key.data_id(), self.kind);
         pitfall.filter(|it| self.is_explicit || *it != Pitfall::TextType)
+    }
+
+    /// Returns the format to check, unless the request says `text`.
+    pub(crate) fn checked_format(self, key: &GroupKey) -> Option<DocumentFormat> {
+        self.format(key).filter(|_| !self.skips_check(key))
     }
 
     /// Returns whether the request says `text`, although the extension names a format.
@@ -378,14 +383,25 @@ pub(super) async fn warnings(
 ) -> Vec<ContentWarning> {
     let of_type = published.pitfall(key).map(|it| ContentWarning::whole(it, it.to_string()));
     let mut warnings = Vec::from_iter(of_type);
-    if !published.skips_check(key) {
-        let bytes = content.len();
-        let format = published.format(key);
-        let work = move |memory| inspect(format, &content, memory);
-        let inspected = WORK_QUEUE.run_growing(WorkClass::Draft, bytes, work, is_over_limit).await;
-        warnings.extend(inspected.ok().and_then(Result::ok).unwrap_or_default());
-    }
+    let inspected = inspect_in_queue(published.checked_format(key), content).await;
+    warnings.extend(inspected.ok().and_then(Result::ok).unwrap_or_default());
     warnings
+}
+
+/// Runs [`inspect`] in the work queue.
+///
+/// # Errors
+/// [`WorkError`].
+pub(crate) async fn inspect_in_queue(
+    format: Option<DocumentFormat>,
+    content: Bytes,
+) -> Result<Inspection, WorkError> {
+    if format.is_none() {
+        return Ok(Ok(Vec::new()));
+    }
+    let bytes = content.len();
+    let work = move |memory| inspect(format, &content, memory);
+    WORK_QUEUE.run_growing(WorkClass::Draft, bytes, work, is_over_limit).await
 }
 
 /// Validates content against its namespace's rules. If the content is the rules config or the

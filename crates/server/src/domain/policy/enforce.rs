@@ -182,6 +182,18 @@ fn decide<'a>(
     Ok(PolicyDecision { policies: policies.into_iter().map(expected).collect(), unfrozen })
 }
 
+/// Checks one change against the policy that this node has applied.
+///
+/// # Errors
+/// [`OperationError::Policy`].
+pub(crate) fn check_change(
+    node: &Node,
+    item: &ChangeItem,
+    exceptions: PolicyOverride<'_>,
+) -> Result<(), OperationError> {
+    decide(node, std::iter::once(item.into()), exceptions).map(drop)
+}
+
 /// Like [`decide`], but catches up with the leader before it blocks a write, because the policy may
 /// have just been relaxed through another node.
 ///

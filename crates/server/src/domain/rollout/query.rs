@@ -1,7 +1,7 @@
 //! Finds and lists rollouts, and reads the versions before and after their changes.
 
 use quorate_core::command::{ChangeItem, ConfigMetadata, Publish};
-use quorate_core::content::Md5;
+use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::history::HistoryPayload;
@@ -134,37 +134,45 @@ impl ChangeVersions {
     /// Returns the metadata that the change alters, which a reviewer approves with the content.
     pub(crate) fn metadata_changes(&self) -> Vec<MetadataChange> {
         let Some(after) = &self.after else { return Vec::new() };
-        let empty = ConfigMetadata::default();
-        let old = self.before.as_ref().map_or(&empty, |before| &before.metadata);
-        let old_type = self.before.as_ref().map(|before| before.version.content_type.as_str());
-        let new = &after.metadata;
-        let change = |field: &str, before: &str, after: &str| {
-            (before != after).then(|| MetadataChange {
-                field: field.to_owned(),
-                before: before.to_owned(),
-                after: after.to_owned(),
-            })
-        };
-        // A publish without these fields keeps their values.
-        let optional = |field, before: &Option<String>, after: &Option<String>| {
-            change(field, before.as_deref().unwrap_or_default(), after.as_deref()?)
-        };
-        let hide = |key: &str, label: &'static str| if key.is_empty() { "" } else { label };
-        let old_key = &old.encrypted_data_key;
-        let new_key = &new.encrypted_data_key;
-        let changes = [
-            change("type", old_type.unwrap_or_default(), after.version.content_type.as_str()),
-            change("description", &old.description, &new.description),
-            optional("tags", &old.tags, &new.tags),
-            optional("app", &old.app, &new.app),
-            change("use", &old.used_for, &new.used_for),
-            change("effect", &old.effect, &new.effect),
-            change("schema", &old.schema, &new.schema),
-            change("encryptedDataKey", hide(old_key, "(old key)"), hide(new_key, "(new key)"))
-                .filter(|_| old_key != new_key),
-        ];
-        changes.into_iter().flatten().collect()
+        let before = self.before.as_ref().map(|it| (it.version.content_type, &it.metadata));
+        metadata_changes(before, (after.version.content_type, &after.metadata))
     }
+}
+
+/// Compares the type and metadata of a publish with those of the version that it replaces.
+pub(crate) fn metadata_changes(
+    before: Option<(ContentType, &ConfigMetadata)>,
+    (new_type, new): (ContentType, &ConfigMetadata),
+) -> Vec<MetadataChange> {
+    let empty = ConfigMetadata::default();
+    let old = before.map_or(&empty, |(_, metadata)| metadata);
+    let old_type = before.map(|(content_type, _)| content_type.as_str());
+    let change = |field: &str, before: &str, after: &str| {
+        (before != after).then(|| MetadataChange {
+            field: field.to_owned(),
+            before: before.to_owned(),
+            after: after.to_owned(),
+        })
+    };
+    // A publish without these fields keeps their values.
+    let optional = |field, before: &Option<String>, after: &Option<String>| {
+        change(field, before.as_deref().unwrap_or_default(), after.as_deref()?)
+    };
+    let hide = |key: &str, label: &'static str| if key.is_empty() { "" } else { label };
+    let old_key = &old.encrypted_data_key;
+    let new_key = &new.encrypted_data_key;
+    let changes = [
+        change("type", old_type.unwrap_or_default(), new_type.as_str()),
+        change("description", &old.description, &new.description),
+        optional("tags", &old.tags, &new.tags),
+        optional("app", &old.app, &new.app),
+        change("use", &old.used_for, &new.used_for),
+        change("effect", &old.effect, &new.effect),
+        change("schema", &old.schema, &new.schema),
+        change("encryptedDataKey", hide(old_key, "(old key)"), hide(new_key, "(new key)"))
+            .filter(|_| old_key != new_key),
+    ];
+    changes.into_iter().flatten().collect()
 }
 
 /// Iterates over the versions of each change of a rollout. An item is `None` if a version is no

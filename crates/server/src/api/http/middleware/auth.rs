@@ -272,13 +272,13 @@ where
     B: Body<Data = Bytes, Error: Send> + Send + Unpin + 'static,
 {
     let uri = request.uri().clone();
-    let required = route_spec.required_access;
+    let required = route_spec.access_for(&caller, uri.query().unwrap_or_default());
     if caller.is_denied_all_keys(required) {
         let address = client_address::verified_address(app, request.headers(), peer);
         record_request(app, address, &caller, route_spec, &request);
         return ResponseFuture::pending(deny_all_keys(app.clone(), caller, route_spec, request));
     }
-    let is_basic = ignores_basic(request.headers(), required);
+    let is_basic = ignores_basic(request.headers(), route_spec.required_access);
     match caller.authorize_route(required) {
         Ok(caller)
             if required != RequiredAccess::Public && !app.rate_limiter.allows_user(&caller) =>

@@ -2,9 +2,12 @@
 //!
 //! - [`part`]: one publish or removal of a request.
 //! - [`rollback`], [`restore`]: changes that bring back earlier versions.
-//! - [`write`]: the last step of all three routes.
+//! - [`plan`]: the response to a dry run with `plan=true`.
+//! - [`write`]: the last step of all three routes. [`errors`]: their failures.
 
+pub(crate) mod errors;
 pub(super) mod part;
+pub(crate) mod plan;
 pub(crate) mod restore;
 pub(crate) mod rollback;
 mod write;
@@ -13,23 +16,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use quorate_core::command::{ChangeItem, WriteSource};
+use quorate_core::command::{ChangeItem, ExpectedRevision, WriteSource};
 #[cfg(test)]
 use quorate_core::model::history::MAX_NOTE_CHARS;
 use serde::Deserialize;
 
-use self::part::{ChangeFieldError, ChangePart, read_part};
+use self::errors::{change_error, change_failed};
+use self::part::{ChangeFieldError, ChangePart, read_expected, read_part};
+use self::plan::PlanRequest;
 use super::policy::emergency;
 use crate::api::http::nacos::config::publish_options::WAIT_MS;
-use crate::api::http::native::pipeline::reply::{
-    Json, NativeError, NativeResult, bad_request, failure_text, ok,
-};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::request::body;
-use crate::api::http::response::EarlyResponse;
-use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::config::ChangesResult;
+use crate::api::native_types::plan::ExpectedVersion;
 use crate::auth::Caller;
 #[cfg(test)]
 use crate::auth::MAX_AUTHOR_UNITS;
@@ -38,7 +40,6 @@ use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::listeners::{ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::{authorize_comparison, authorize_comparisons};
 use crate::domain::config::{check_author, read_note};
-use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::WriteMode;
 
 #[derive(Deserialize)]
@@ -48,6 +49,10 @@ struct ChangesRequest {
     /// The changes to apply. Each config may appear only once.
     #[cfg_attr(test, schemars(length(min = 1, max = MAX_PARTS)))]
     changes: Vec<ChangePart>,
+    /// The expected field of a plan. The request fails with 409 if one of its configs has another
+    /// revision.
+    #[serde(default)]
+    expected: Vec<ExpectedVersion>,
     /// all, or a percentage such as 50%. Delays the response until that share of the configs'
     /// listeners on all nodes has the new content, or until waitTimeoutMs has passed.
     wait_for_listeners: Option<String>,
@@ -88,20 +93,6 @@ pub(crate) fn check_query(request: &NativeRequest) -> NativeResult<()> {
     Ok(())
 }
 
-/// Returns an error that names the entry of `changes` at position `part`, unless that is 0.
-pub(super) fn change_error(status: StatusCode, part: u64, text: &str) -> EarlyResponse {
-    NativeError { error: text, change: (part > 0).then_some(part), field: None }.to_response(status)
-}
-
-/// Returns the error for a failed atomic change.
-pub(super) fn change_failed(failure: &OperationError) -> EarlyResponse {
-    let part = failure.part();
-    let is_conflict = part > 0
-        && !matches!(failure, OperationError::Invalid { .. } | OperationError::OverCapacity { .. });
-    let status = if is_conflict { StatusCode::CONFLICT } else { failure.status() };
-    Box::new(change_error(status, part, &failure_text(failure)).with_code_of(failure))
-}
-
 /// Publishes and deletes several configs atomically.
 pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<ChangesResult>> {
     let buffered = request.take_body();
@@ -114,10 +105,24 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
     let read = body::parse_write(bytes, move || {
         Ok(parse_changes(&buffered.bytes, &query, &write_source, ip))
     });
-    let ParsedChanges { items, wait, emergency: reason, ends_freeze, mode } =
+    let ParsedChanges { items, expected, author, wait, emergency: reason, ends_freeze, mode } =
         read.await?.map_err(|InvalidChange { part, text }| {
             change_error(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
         })?;
+    if let Some(options) = plan::options(&request, mode == WriteMode::DryRun)? {
+        let items = caller.authorize_preview(items)?.into_key();
+        authorize_comparisons(&app.node, caller, &items)?;
+        let emergency = reason;
+        let real = PlanRequest {
+            items,
+            expected,
+            emergency,
+            ends_freeze,
+            author,
+            ..PlanRequest::default()
+        };
+        return request.reply(&plan::respond(&request, real, options).await?);
+    }
     let items = caller.authorize_all(items)?;
     match mode {
         WriteMode::Commit => authorize_comparisons(&app.node, caller, &items)?,
@@ -127,7 +132,7 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
     }
     let keys = items.iter().map(ChangeItem::key);
     let emergency = emergency::authorize(caller, &request.actor(), reason.as_deref(), keys)?;
-    let options = ChangeOptions { emergency, ends_freeze, mode, ..ChangeOptions::default() };
+    let options = ChangeOptions { expected, emergency, ends_freeze, mode, is_recovery: false };
     let result = write::directly(&request, items, options, wait).await;
     Ok(ok(&result.map_err(|failure| change_failed(&failure))?))
 }
@@ -145,6 +150,8 @@ fn read_wait(percent: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, Cha
 
 struct ParsedChanges {
     items: Vec<ChangeItem>,
+    expected: Vec<ExpectedRevision>,
+    author: WriteSource,
     wait: Option<Wait>,
     /// The reason for bypassing the policies.
     emergency: Option<String>,
@@ -185,8 +192,12 @@ fn parse_changes(
         }
         items.push(item);
     }
+    let expected = read_expected(request.expected, &items)
+        .map_err(|error| invalid_request(error.to_string()))?;
     Ok(ParsedChanges {
         items,
+        expected,
+        author: write_source,
         wait,
         emergency: request.emergency,
         ends_freeze: request.end_freeze,
@@ -206,6 +217,7 @@ pub(crate) mod docs {
             "Publish and remove several configs atomically, in one revision",
         )
         .param(Param::default_namespace())
+        .params(plan::docs::params())
         .body::<ChangesRequest>()
         .response(
             200,

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use self::request::ParsedAction;
 use crate::api::http::nacos::config::publish_options::is_dry_run;
-use crate::api::http::native::changes::change_failed;
+use crate::api::http::native::changes::errors::change_failed;
 use crate::api::http::native::pipeline::reply::{
     Json, NativeError, NativeResult, coded_error, ok, scan_failed,
 };

@@ -1,6 +1,8 @@
 //! Stable error codes. They are sent in headers, because the bodies of Nacos's routes cannot change.
 //! docs/reference/error-codes.md describes each code and its details.
 
+use std::collections::BTreeMap;
+
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 use quorate_core::key::GroupKey;
@@ -8,7 +10,7 @@ use quorate_core::model::gray::MAX_GRAY_RELEASES;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use quorate_raft::error::{ProposeError, ReadError};
 
-use crate::codec::form::encoded;
+use crate::codec::form::{decode, encoded};
 use crate::domain::access::transaction::RecordError;
 use crate::domain::operation::error::{ExceededCapacity, OperationError};
 use crate::domain::operation::policy_violation::PolicyViolation;
@@ -157,6 +159,18 @@ impl ApiErrorCode {
             | OperationError::ResponsesInFlight => Self::Overloaded,
         }
     }
+}
+
+/// Returns the code and the details of an error response.
+pub(crate) fn read<B>(response: &Response<B>) -> (String, BTreeMap<String, String>) {
+    let header = |name: &HeaderName| response.headers().get(name)?.to_str().ok();
+    let implied = || ApiErrorCode::for_status(response.status()).map(|it| it.as_str());
+    let pairs = header(&DETAILS).unwrap_or_default().split('&');
+    let details = pairs.filter_map(|pair| {
+        let (name, value) = pair.split_once('=')?;
+        Some((name.to_owned(), decode(value.as_bytes()).ok()?.into_owned()))
+    });
+    (header(&CODE).or_else(implied).unwrap_or_default().to_owned(), details.collect())
 }
 
 /// Extracts the line and column numbers from a syntax error message.

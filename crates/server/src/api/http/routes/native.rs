@@ -53,9 +53,9 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/backup" Native call!(backup::begin, CLUSTER), write(Area::Backup);
     GET Root "/quorate/v1/backups" Native call!(scheduled_backups::report, CLUSTER), read(Area::Backup);
     POST Root "/quorate/v1/backups" Native call!(scheduled_backups::run_now, CLUSTER), write(Area::Backup);
-    POST Root "/quorate/v1/changes" Native call!(changes::apply, CHANGE), WRITE;
+    POST Root "/quorate/v1/changes" Native call!(changes::apply, PLANNED_CHANGE), WRITE;
     POST Root "/quorate/v1/changes/reach" Native call!(reach::of_change, QUERY), MASKED_LIST;
-    POST Root "/quorate/v1/changes/rollback" Native call!(rollback::apply, CHANGE), WRITE;
+    POST Root "/quorate/v1/changes/rollback" Native call!(rollback::apply, PLANNED_CHANGE), WRITE;
     GET Root "/quorate/v1/clients" Native call!(clients::list, QUERY), LIST;
     GET Root "/quorate/v1/clients/keys" Native call!(reach::keys, QUERY), LIST;
     GET Root "/quorate/v1/cluster" Native call!(cluster::status, CLUSTER_STATUS), read(Area::Members);
@@ -172,6 +172,7 @@ const COMMAND: RouteOptions = RouteOptions {
     awaits_consistency: false,
     revision: RevisionHeader::AfterHandler,
     auditing: Auditing::ByPermission,
+    has_plan: false,
     availability: RouteAvailability::WithData,
     bypasses_budget: false,
     errors: ErrorFormat::Message,
@@ -205,6 +206,8 @@ const SERVICE_UPDATE: RouteOptions =
 /// An atomic change or a rollback.
 const CHANGE: RouteOptions =
     RouteOptions { check_before_body: Some(changes::check_query), ..COMMAND };
+
+const PLANNED_CHANGE: RouteOptions = RouteOptions { has_plan: true, ..CHANGE };
 
 /// A write of a rollout. Its handler names the audit subject, because the body can hold content.
 const ROLLOUT_WRITE: RouteOptions = RouteOptions { auditing: Auditing::Always, ..COMMAND };

@@ -5,7 +5,7 @@ use hyper::Method;
 use super::deprecated::{Compatibility, Deprecation};
 use super::handler_id::HandlerId;
 use crate::api::http::nacos::envelope::ApiVersion;
-use crate::auth::{Action, Area, RequiredAccess};
+use crate::auth::{Action, Area, Caller, RequiredAccess};
 use crate::telemetry::metrics::Operation;
 
 /// One route, with everything that is decided before its handler runs.
@@ -31,6 +31,13 @@ pub(in crate::api::http) struct RouteSpec {
 }
 
 impl RouteSpec {
+    /// Returns the access that a request needs. A caller who may only read can get a plan.
+    pub(in crate::api::http) fn access_for(&self, caller: &Caller, query: &str) -> RequiredAccess {
+        let is_plan = matches!(self.route, HandlerId::Native(it) if it.options.has_plan)
+            && query.split('&').any(|pair| pair == "plan=true");
+        if is_plan && !caller.is_denied_all_keys(READ) { READ } else { self.required_access }
+    }
+
     /// Returns whether a large response needs a reservation in the memory budget. Responses to
     /// writes never do, because the client must learn the result of its change.
     pub(in crate::api::http) const fn needs_budget(&self) -> bool {

@@ -31,6 +31,7 @@ use serde_json::json;
 use self::args::{ConfigCommand, ConfigListArgs, content_type};
 use self::diff::masked_diff;
 use self::publishing::PublishMode;
+use self::publishing::edit::EditFlags;
 use super::applications::clients::config_not_found;
 use super::applications::{known_clients, usage};
 use super::args::data::{NoteFlag, parameter};
@@ -90,7 +91,7 @@ impl CommandContext {
             }
             result => return result,
         };
-        if let Err(denial) = self.server.predict_publish(name, None).await
+        if let Err(denial) = self.server.check_write_permission(name).await
             && error_status(&denial) == Some(403)
         {
             return Err(denial);
@@ -127,8 +128,9 @@ impl ApiCommand for ConfigCommand {
             Self::Delete { names, rollout, dry_run, .. } => {
                 return delete(ctx, &names, rollout, dry_run).await;
             }
-            Self::Edit { config, yes, approval, .. } => {
-                return publishing::edit::run(ctx, &config.resolve(ctx)?, yes, &approval).await;
+            Self::Edit { config, yes, force, approval, .. } => {
+                let flags = EditFlags { is_confirmed: yes, force, approval };
+                return publishing::edit::run(ctx, &config.resolve(ctx)?, &flags).await;
             }
             Self::Diff(args) => return history::diff(ctx, args).await,
             Self::Promote(args) => return promote::promote(ctx, &args).await,

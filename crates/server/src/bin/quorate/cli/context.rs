@@ -14,7 +14,7 @@ pub(super) mod scoped_args;
 pub(super) mod seen_namespaces;
 pub(super) mod watch_loop;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 
 use anyhow::Result;
@@ -48,6 +48,8 @@ pub(super) struct CommandContext {
     pub(super) is_revealed: bool,
     /// The masking rules that have been fetched, by namespace.
     pub(super) secrets: Mutex<BTreeMap<String, NamespaceSecrets>>,
+    /// The names that the user has typed as `A/DATA-ID`, in which A may be meant as a namespace.
+    pub(super) two_part_names: Mutex<BTreeSet<ResourceName>>,
     /// Whether the command has asked which applications its change does not reach.
     pub(super) has_noted_reach: AtomicBool,
 }
@@ -67,6 +69,7 @@ impl CommandContext {
             emergency: None,
             is_revealed: false,
             secrets: Mutex::default(),
+            two_part_names: Mutex::default(),
             has_noted_reach: AtomicBool::new(false),
         })
     }
@@ -92,7 +95,11 @@ impl CommandContext {
 
     /// Parses the name of a configuration, applying `--namespace` and `--group`.
     pub(super) fn name(&self, text: &str) -> Result<ResourceName> {
-        ResourceName::parse(&self.with_group(text), self.default_namespace())
+        let name = ResourceName::parse(&self.with_group(text), self.default_namespace())?;
+        if text.split('/').count() == 2 {
+            self.two_part_names.lock().insert(name.clone());
+        }
+        Ok(name)
     }
 
     /// Parses the name of a service, applying `--namespace` and `--group`.

@@ -1,18 +1,16 @@
 //! The changes that the CLI sends to `POST /quorate/v1/changes`.
 
 use quorate::api::native_types::config::{ConfigName, ConfigSummary};
-use quorate::codec::form::encoded;
 use quorate_core::content::Md5;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::ApiClient;
 use super::config_metadata::FileMetadata;
 use super::current_config::CurrentConfig;
-use super::lenient_serde::{from_object, or_default};
+use super::lenient_serde::or_default;
 use super::resource_name::ResourceName;
-use super::response::{DataEnvelope, parse_response};
+use super::response::check_response;
 use crate::terminal::output::plain_text;
 
 pub(crate) const CHANGES_PATH: &str = "/quorate/v1/changes";
@@ -133,14 +131,6 @@ pub(crate) struct DryRunOutcome {
     outcome: String,
     #[serde(deserialize_with = "or_default")]
     reason: Option<String>,
-    #[serde(deserialize_with = "or_default")]
-    pub(crate) warnings: Vec<DryRunWarning>,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct DryRunWarning {
-    pub(crate) code: String,
-    pub(crate) text: String,
 }
 
 impl DryRunOutcome {
@@ -151,24 +141,10 @@ impl DryRunOutcome {
 }
 
 impl ApiClient {
-    /// Runs the dry run of Nacos's publish route.
-    pub(crate) async fn predict_publish(
-        &self,
-        name: &ResourceName,
-        publish: Option<&ConfigPublish>,
-    ) -> anyhow::Result<DryRunOutcome> {
-        // Any content shows the permission and the policy.
-        let content = publish.map_or("probe", |it| &it.content);
-        let content_type = publish.map_or("", ConfigPublish::content_type);
-        let form = format!(
-            "{}&content={}&type={}",
-            name.v3_query("dataId"),
-            encoded(content),
-            encoded(content_type)
-        );
-        let response = self.post_form("/v3/console/cs/config?dry-run=true", form).await?;
-        let dry_run: DataEnvelope<Option<Value>> = parse_response(&response)?;
-        Ok(from_object(&dry_run.data.unwrap_or_default()))
+    /// Fails with the server's denial unless the user may write a configuration. Changes nothing.
+    pub(crate) async fn check_write_permission(&self, name: &ResourceName) -> anyhow::Result<()> {
+        let form = format!("{}&content=probe", name.v3_query("dataId"));
+        Ok(check_response(&self.post_form("/v3/console/cs/config?dry-run=true", form).await?)?)
     }
 }
 

@@ -34,6 +34,11 @@ const CURRENT_MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/co
 /// The operations and query parameters that [`OLDEST_SUPPORTED_RELEASE`] lacks. A unit test keeps the
 /// list complete. Fields of a body need no entry, because a server rejects those that it does not know.
 const ADDITIONS: &[ApiFeature] = &[
+    ApiFeature::parameter("POST", "/quorate/v1/changes", "plan"),
+    ApiFeature::parameter("POST", "/quorate/v1/changes", "diffs"),
+    ApiFeature::parameter("POST", "/quorate/v1/changes", "listeners"),
+    ApiFeature::parameter("POST", "/quorate/v1/changes", "reveal"),
+    ApiFeature::parameter("POST", "/quorate/v1/changes", "mask"),
     ApiFeature::operation("POST", "/quorate/v1/freezes/end"),
     CURRENT_MARKER,
     ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),

@@ -44,7 +44,7 @@ impl ListenerCount {
     }
 
     /// Iterates over the gray releases and their numbers of listeners.
-    pub(super) fn releases(&self) -> impl Iterator<Item = (&str, usize)> {
+    pub(crate) fn releases(&self) -> impl Iterator<Item = (&str, usize)> {
         self.gray.iter().map(|(name, count)| (name.as_str(), count.all))
     }
 }

@@ -28,6 +28,11 @@ static ANY_PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(pattern).expect("a valid pattern")
 });
 
+/// Returns the offset of the first placeholder in content.
+pub(crate) fn find_placeholder(content: &[u8]) -> Option<usize> {
+    ANY_PLACEHOLDER.find(content).map(|found| found.start())
+}
+
 /// Rejects invalid masking rules, and content that would store the placeholder instead of a secret.
 ///
 /// # Errors

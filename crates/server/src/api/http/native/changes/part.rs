@@ -1,15 +1,20 @@
 //! Parses one publish or removal of an atomic change or a rollout.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use quorate_core::command::{
-    Cause, ChangeItem, ConfigMetadata, ExpectedMd5, Presence, Publish, Remove, WriteSource,
+    Cause, ChangeItem, ConfigMetadata, ExpectedMd5, ExpectedRevision, Presence, Publish, Remove,
+    WriteSource,
 };
 use quorate_core::content::Md5;
 #[cfg(test)]
 use quorate_core::key::{DataId, Group};
+use quorate_core::time::Revision;
 use serde::Deserialize;
 
 use crate::api::http::native::pipeline::write_query::WriteQuery;
+use crate::api::native_types::plan::ExpectedVersion;
 use crate::api::params;
 use crate::domain::config::check_fields;
 #[cfg(test)]
@@ -127,6 +132,24 @@ pub(crate) enum ChangeFieldError {
     ContentType(#[from] params::UnknownConfigType),
     #[error("only=new is not valid for a remove; use old or any")]
     RemoveNew,
+    #[error("expected may name only configs that the request changes")]
+    UnrelatedVersion,
+}
+
+/// Parses the versions that a request expects. Other configs than its own have not been authorized.
+pub(crate) fn read_expected(
+    versions: Vec<ExpectedVersion>,
+    items: &[ChangeItem],
+) -> Result<Vec<ExpectedRevision>, ChangeFieldError> {
+    let changed: BTreeSet<_> = items.iter().map(ChangeItem::key).collect();
+    let read = |ExpectedVersion { namespace, group, data_id, revision }| {
+        let key = params::checked_key(&namespace, &data_id, &group)?;
+        if !changed.contains(&key) {
+            return Err(ChangeFieldError::UnrelatedVersion);
+        }
+        Ok(ExpectedRevision { key, revision: (revision > 0).then_some(Revision(revision)) })
+    };
+    versions.into_iter().map(read).collect()
 }
 
 fn expected(md5: Option<String>) -> Result<Option<ExpectedMd5>, ChangeFieldError> {

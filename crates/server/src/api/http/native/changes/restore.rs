@@ -8,7 +8,7 @@ use quorate_core::key::{Group, NamespaceId};
 use quorate_core::time::{LogTime, Revision};
 
 use super::write::{self, ApprovalRequest};
-use crate::api::http::native::changes::{change_error, change_failed};
+use crate::api::http::native::changes::errors::{change_error, change_failed};
 use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;

@@ -20,6 +20,8 @@ pub(crate) struct RouteOptions {
     pub(crate) awaits_consistency: bool,
     pub(crate) revision: RevisionHeader,
     pub(crate) auditing: Auditing,
+    /// Whether the handler returns a plan for `plan=true`, for which read permission suffices.
+    pub(crate) has_plan: bool,
     pub(crate) availability: RouteAvailability,
     /// Whether a large response is sent even if the memory budget for responses is exhausted.
     pub(crate) bypasses_budget: bool,

@@ -13,7 +13,7 @@ use crate::domain::operation::policy_violation::ActiveFreeze;
 use crate::domain::operation::policy_violation::DirectWrite;
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
-use crate::domain::operation::rule_patterns::unmatched;
+use crate::domain::plan::findings::policy_warnings;
 use crate::domain::policy::applicable::ApplicablePolicy;
 use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::ended_periods::FreezePeriod;
@@ -163,15 +163,7 @@ impl DraftReport {
         let approvals = current.approvals_to_publish(draft, now_ms);
         match parse_new(draft) {
             Ok(document) => {
-                let mut warnings = document.warnings();
-                warnings.extend(unmatched(snapshot, caller, namespace, document.protected()));
-                if document.max_approvals() > 0 && !caller.is_enforced() {
-                    warnings.push(
-                        "approvals can be given only in the auth mode enforce; until then, only \
-                         an emergency can change the protected configs or the policy"
-                            .to_owned(),
-                    );
-                }
+                let warnings = policy_warnings(snapshot, caller, namespace, &document);
                 // The result depends on the names of configs, so report it only to callers who could
                 // publish the draft.
                 let may_publish = GroupKey::parse(namespace.as_str(), POLICY_GROUP, POLICY_DATA_ID)

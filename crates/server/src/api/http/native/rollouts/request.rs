@@ -10,8 +10,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::api::http::native::changes::part::{ChangePart, read_part};
+use crate::api::http::native::changes::part::{ChangePart, read_expected, read_part};
 use crate::api::http::native::pipeline::write_query::WriteQuery;
+use crate::api::native_types::plan::ExpectedVersion;
 use crate::auth::Caller;
 #[cfg(test)]
 use crate::auth::MAX_AUTHOR_UNITS;
@@ -42,6 +43,10 @@ pub(super) struct CreateRolloutBody {
     /// The changes to apply. Each config may appear only once.
     #[cfg_attr(test, schemars(length(min = 1, max = MAX_PARTS)))]
     changes: Vec<ChangePart>,
+    /// The expected field of a plan. The request fails with 409 if one of its configs has another
+    /// revision.
+    #[serde(default)]
+    expected: Vec<ExpectedVersion>,
     /// A name, default, none, or an inline strategy. If omitted, the strategy that the policy
     /// requires, or else no steps.
     #[cfg_attr(test, schemars(with = "Option<super::request_schema::RequestedStrategy>"))]
@@ -165,13 +170,15 @@ pub(super) fn new_rollout(
         }
         items.push(item);
     }
+    let expected = read_expected(body.expected, &items)
+        .map_err(|error| RolloutError::invalid("expected", error.to_string()))?;
     Ok(NewRollout {
         strategy: strategy_choice(body.strategy)?,
         not_before: body.not_before.map(|value| time("notBefore", &value)).transpose()?,
         not_after: body.not_after.map(|value| time("notAfter", &value)).transpose()?,
         items: caller.authorize_all(items).map_err(RolloutError::Denied)?,
         registry_name: None,
-        expected: Vec::new(),
+        expected,
         author,
         person: caller.person(),
         is_auth_enforced: caller.is_enforced(),

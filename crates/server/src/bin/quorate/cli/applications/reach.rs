@@ -26,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of lines of each kind, and of notes in a line.
 const MAX_LINES: usize = 5;
 const MAX_PER_LINE: usize = 3;
+/// Maximum number of changes whose notes a dry run requests. The lines have room for no more.
+const MAX_DRAFTS: usize = MAX_LINES * MAX_PER_LINE;
 
 impl CommandContext {
     /// Prints the notes on a stored change, if a person reads them or the command `waits`.
@@ -66,7 +68,7 @@ impl CommandContext {
         let mut path = PATH.to_owned();
         let is_cut = match &mut request {
             ReachRequest::Configs(all) => cut(all, MAX_REACH_CONFIGS)?,
-            ReachRequest::Drafts(all) => cut(all, MAX_REACH_CONFIGS)?,
+            ReachRequest::Drafts(all) => cut(all, MAX_DRAFTS)?,
             ReachRequest::Revisions(all) => {
                 // A load balancer can choose a node that has yet to apply the write.
                 path += &format!("?min-revision={}", all.iter().max()?);

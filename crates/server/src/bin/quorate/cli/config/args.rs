@@ -86,6 +86,9 @@ pub(in crate::cli) enum ConfigCommand {
         /// Publish without asking for confirmation
         #[arg(long, short)]
         yes: bool,
+        /// Publish despite a recognized mistake, such as a new syntax error or merge conflict markers
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         approval: ApprovalFlag,
         #[command(flatten)]
@@ -213,6 +216,9 @@ pub(in crate::cli) struct PublishArgs {
     pub(super) data_key: Option<String>,
     #[command(flatten)]
     pub(super) rollout: RolloutFlags,
+    /// Publish despite a recognized mistake, such as a new syntax error or merge conflict markers
+    #[arg(long)]
+    pub(super) force: bool,
     /// Show the diff without publishing
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -23,6 +23,9 @@ use self::args::GrayCommand;
 use super::args::content::SourceArgs;
 use crate::cli::applications::reach::text_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::cli::safe_changes::submit::findings;
+use crate::client::change_request::publish;
+use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::{DataEnvelope, check_response, parse_response};
 use crate::client::{FORM, OutgoingRequest};
@@ -174,7 +177,8 @@ async fn start(
     let live = ctx.fetch_current(name).await?;
     let content = text_file::match_line_endings(&content, live.content());
     let content_type = live.type_to_send(name);
-    ctx.warn_about_content(name, content_type, &content).await?;
+    let change = publish(name, &content, &FileMetadata::default(), &live);
+    findings::check(ctx, &[change.into()], false).await?;
     if data_key.is_none() {
         live.check_keeps_data_key(name, Some(&content))?;
     }

@@ -94,7 +94,6 @@ impl SourceTargetArgs {
     ) -> Result<CommandOutput> {
         if let Some(change) = plan.changes.first().and_then(ConfigChange::as_publish) {
             check_content(to, &change.content)?;
-            ctx.warn_about_content(to, change.content_type(), &change.content).await?;
         }
         let mut open = OpenRollouts::default();
         // If there is a write, the server checks it against the open rollouts.
@@ -116,7 +115,7 @@ impl SourceTargetArgs {
             ..Submission::default()
         };
         let submitted = submit(ctx, &mut plan, submission).await?;
-        publishing::report(ctx, to, &plan.changes, submitted, diff).await
+        Ok(publishing::report(ctx, to, &plan.changes, submitted, diff))
     }
 }
 

@@ -1,22 +1,20 @@
 //! `quorate config publish`, `create`, `set` and `edit`.
 
-mod content_warnings;
 pub(super) mod edit;
 
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
-use quorate_core::model::gray::ROLLOUT;
+use quorate::api::native_types::plan::DiffScope;
+use quorate::domain::config::omissions::{Omission, STAYS_ACTIVE};
 use serde_json::json;
 
 use super::args::{PublishArgs, content_type};
-use super::diff::masked_diff::LocalSide;
-use super::keys;
-use crate::cli::applications::known_clients;
-use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
+use super::{keys, omissions};
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
-use crate::cli::safe_changes::submit::plan::AtomicPlan;
+use crate::cli::safe_changes::submit::plan::{AtomicPlan, ChangePlan as _};
 use crate::cli::safe_changes::submit::report::{DryRunText, Submitted};
 use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{ConfigChange, is_up_to_date, publish};
@@ -79,7 +77,7 @@ impl PublishArgs {
         mode: PublishMode<'_>,
     ) -> Result<CommandOutput> {
         let metadata = self.metadata();
-        let Self { name, source, rollout, dry_run, .. } = self;
+        let Self { name, source, rollout, dry_run, force, .. } = self;
         let name = name.or_else(|| implied_data_id(source.file()));
         let name = name.context("cannot take the data ID from the file name: pass NAME")?;
         let name = ctx.name(&name)?;
@@ -114,28 +112,19 @@ impl PublishArgs {
         let edited =
             whole.is_none().then(|| keys::set(&name, &current, assignments)).transpose()?;
         edited.iter().for_each(keys::EditedContent::print_notes);
-        let mut diff = String::new();
-        if let Some(change) = plan.changes.first().and_then(ConfigChange::as_publish) {
-            if current.content().is_none() {
-                namespace_check::warn_about_group(ctx, &name).await;
-            }
-            ctx.warn_about_content(&name, change.content_type(), &change.content).await?;
-            if dry_run {
-                let title = name.to_string();
-                let file =
-                    whole.as_ref().map_or("edited".into(), |_| source.file().to_string_lossy());
-                let before = current.side(&name, &title);
-                let after = before.with(&file, Some(&change.content));
-                let after = LocalSide { content_type: Some(change.content_type()), ..after };
-                diff = ctx.local_diff(before, after).await?;
-            }
-        }
+        plan.file = whole.is_some().then(|| source.file().to_string_lossy().into_owned());
         let is_rollout = rollout.is_requested();
-        let submission =
-            Submission { flags: rollout, is_dry_run: dry_run, open, ..Submission::default() };
+        let submission = Submission {
+            flags: rollout,
+            is_dry_run: dry_run,
+            force,
+            diffs: if dry_run { DiffScope::All } else { DiffScope::None },
+            open,
+            ..Submission::default()
+        };
         let submitted = submit(ctx, &mut plan, submission).await?;
         seen_namespaces::note(&name.namespace);
-        let mut output = report(ctx, &name, &plan.changes, submitted, &diff).await?;
+        let mut output = report(ctx, &name, &plan.changes, submitted, plan.preview());
         if let Some(edited) = edited.filter(|_| !dry_run && output.is_success && !ctx.is_json) {
             output.text.insert_str(0, &edited.summary(is_rollout));
         }
@@ -144,25 +133,30 @@ impl PublishArgs {
 }
 
 /// Returns the output of a command that publishes one configuration. A dry run shows the `diff`.
-pub(super) async fn report(
+pub(super) fn report(
     ctx: &CommandContext,
     name: &ResourceName,
     changes: &[ConfigChange],
     submitted: Submitted,
     diff: &str,
-) -> Result<CommandOutput> {
-    Ok(match submitted {
+) -> CommandOutput {
+    match submitted {
         Submitted::Unchanged => unchanged(ctx, name).into(),
         Submitted::Requested(requested) => requested.output,
         Submitted::Rehearsed(verdict) => {
-            let listeners = ctx.listeners(name).await?;
-            let releases =
-                listeners.clients.iter().filter_map(|it| it.facts.gray_release.as_deref());
-            let held_back = releases.filter(|it| *it != ROLLOUT).count();
-            let clients = listeners.total.saturating_sub(held_back);
-            let gaps = known_clients::gaps(&listeners);
-            let gaps =
-                gaps.map(|it| format!(" (the count is incomplete: {it})")).unwrap_or_default();
+            let config = verdict.plan.changes.first();
+            let releases = config.into_iter().flat_map(|it| &it.gray_releases);
+            let releases = releases.map(|it| Omission::gray(name.parts(), it, STAYS_ACTIVE));
+            omissions::warn(&releases.collect::<Vec<_>>());
+            let listeners = config.and_then(|it| it.listeners).unwrap_or_default();
+            let clients = listeners.total.saturating_sub(listeners.held_back);
+            let gaps = match verdict.plan.silent_nodes {
+                0 => String::new(),
+                count => {
+                    let nodes = pluralize(count, "node");
+                    format!(" (the count is incomplete: {nodes} did not respond)")
+                }
+            };
             let text = DryRunText {
                 preview: diff,
                 noun: "publish",
@@ -181,7 +175,7 @@ pub(super) async fn report(
             let text = format!("{verb} {name} at revision {revision}{}\n", delivery(&result));
             ctx.format_result(&result, text).into()
         }
-    })
+    }
 }
 
 fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {

@@ -190,7 +190,6 @@ async fn changes(
         ensure!(current.md5().as_ref() == Some(&config.md5), "{name} has {OUTDATED}");
         let change = publish(&name, &config.content, &FileMetadata::default(), &current);
         let before = current.content().unwrap_or_default();
-        ctx.warn_if_worse(&name, change.content_type(), before, &change.content).await?;
         changes.push(change.into());
     }
     Ok(changes)

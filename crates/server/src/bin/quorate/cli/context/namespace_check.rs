@@ -6,15 +6,12 @@
 
 use std::cell::RefCell;
 
-use quorate::api::native_types::config::ConfigSummary;
 use quorate::api::params;
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
 
 use super::CommandContext;
 use super::seen_namespaces::{SEEN_NAMESPACES, note};
-use crate::client::identity::Identity;
-use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::client::response::{DataEnvelope, NamespaceRow};
 use crate::terminal::output::print_error;
 
@@ -60,29 +57,6 @@ pub(in crate::cli) async fn warn(ctx: &CommandContext) {
             .unwrap_or_else(|| format!("Check the ID with `quorate namespace list`{create}."));
         print_error(&format!("warning: namespace {id:?} {problem}. {advice}"));
     }
-}
-
-/// Warns if a new configuration starts a group that is named like a namespace, because
-/// `prod/app.yml` is easily mistaken for `NAMESPACE/DATA-ID`.
-pub(in crate::cli) async fn warn_about_group(ctx: &CommandContext, name: &ResourceName) {
-    let ResourceName { namespace, group, name: data_id } = name;
-    let is_namespace = |caller: Identity| caller.namespaces.contains_key(group);
-    if group == DEFAULT_GROUP || !Identity::fetch(&ctx.server).await.is_ok_and(is_namespace) {
-        return;
-    }
-    let path =
-        format!("/quorate/v1/configs?namespace={}&group={}&", encoded(namespace), encoded(group));
-    let existing = ctx.rows_in_group::<ConfigSummary>(&path, 1, Some(group)).await;
-    if existing.is_ok_and(|list| !list.rows.is_empty()) {
-        return;
-    }
-    let intended = shell::quote(&ResourceName::new(group, DEFAULT_GROUP, data_id).to_string());
-    print_error(&format!(
-        "warning: {group:?} is a namespace ID, but in {name} it is a new group of namespace \
-         {namespace:?}. For the namespace, use the name {intended}, or {} -n {}",
-        shell::quote(data_id),
-        shell::quote(group)
-    ));
 }
 
 /// Names the ID that the user probably meant, if `id` is a display name or differs only in case.

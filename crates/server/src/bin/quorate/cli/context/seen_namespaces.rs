@@ -28,6 +28,16 @@ pub(in crate::cli) fn note(id: &str) {
     SEEN_NAMESPACES.try_with(record).unwrap_or_default();
 }
 
+/// Excludes a namespace from the check, because the command has already reported it.
+pub(in crate::cli) fn dismiss(id: &str) {
+    let remove = |noted: &RefCell<SeenNamespaces>| {
+        let mut noted = noted.borrow_mut();
+        noted.seen.insert(id.to_owned());
+        noted.unchecked.retain(|other| other != id);
+    };
+    SEEN_NAMESPACES.try_with(remove).unwrap_or_default();
+}
+
 /// Records the namespace in the `namespace` parameter of a request path, if there is one.
 pub(in crate::cli) fn note_query(path: &str) {
     let query = path.split_once('?').map_or("", |(_, query)| query);

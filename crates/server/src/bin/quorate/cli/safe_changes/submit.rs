@@ -1,12 +1,15 @@
-//! The one path by which commands change configurations. A command plans its changes, and [`submit`]
-//! owns the rest: the dry run, the confirmation, `--abort-rollouts`, the request for approval, the
-//! wait and the printed undo.
+//! The one path by which commands change configurations. A command builds its changes, and [`submit`]
+//! owns the rest: the server's plan, the confirmation, `--abort-rollouts`, the request for approval,
+//! the wait and the printed undo.
 //!
 //! - [`plan`], [`report`]: the input and the result.
 //! - [`request`]: sends one batch. [`rehearsal`]: collects the server's verdict on all of them.
+//! - [`findings`], [`plan_text`]: the mistakes, warnings and diffs in the server's plan.
 //! - [`rejection`]: adds the next step to an error, by its code.
 
+pub(in crate::cli) mod findings;
 pub(in crate::cli) mod plan;
+pub(in crate::cli) mod plan_text;
 pub(in crate::cli) mod rehearsal;
 pub(in crate::cli) mod rejection;
 pub(in crate::cli) mod report;
@@ -16,10 +19,13 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, bail};
+use quorate::api::native_types::plan::{DiffScope, ExpectedVersion};
 use quorate::api::native_types::reach::ReachRequest;
 
+use self::findings::SortedFindings;
 use self::plan::{ChangePlan, PlannedBatch};
 use self::rehearsal::Rehearsal;
+use self::rejection::Refusal;
 use self::report::{PrintedNotes, Submitted, UndoOutput, Verdict};
 use self::request::{Accepted, BatchRequest};
 use super::open_rollouts::OpenRollouts;
@@ -34,9 +40,15 @@ use crate::terminal::screen;
 pub(in crate::cli) struct Submission {
     pub(in crate::cli) flags: RolloutFlags,
     pub(in crate::cli) is_dry_run: bool,
+    /// Whether the changes are made despite the mistakes that the plan reports.
+    pub(in crate::cli) force: bool,
+    /// The diffs that the command shows. With any, the plan also counts the listeners.
+    pub(in crate::cli) diffs: DiffScope,
     /// The open rollouts' changes to the configurations whose content the command determines.
     pub(in crate::cli) open: OpenRollouts,
     pub(in crate::cli) question: Option<Question>,
+    /// The question to ask instead if the plan has a warning.
+    pub(in crate::cli) question_after_warning: Option<Question>,
     pub(in crate::cli) undo: UndoOutput,
     /// The way to get approval, if repeating the command with `--request-approval` is not.
     pub(in crate::cli) approval_advice: Option<String>,
@@ -95,8 +107,8 @@ pub(in crate::cli) struct NotConfirmed {
 /// Makes the changes of a plan, submits them as a rollout, or in a dry run has the server check them.
 ///
 /// # Errors
-/// The server has rejected the changes, or the user has not confirmed them. A dry run returns a
-/// rejection in its result instead.
+/// The plan has a mistake, the server has rejected the changes, or the user has not confirmed them. A
+/// dry run returns a mistake or a rejection in its result instead.
 pub(in crate::cli) async fn submit(
     ctx: &CommandContext,
     plan: &mut impl ChangePlan,
@@ -108,49 +120,54 @@ pub(in crate::cli) async fn submit(
             .open
             .check(ctx, &plan.batches().iter().flat_map(PlannedBatch::names).collect())?;
     }
-    let mut verdict = Verdict::default();
-    // Ask nothing, abort nothing and write no batch if the server would reject a later step.
-    if submission.is_dry_run
-        || submission.question.is_some()
-        || submission.aborts()
-        || plan.batches().len() > 1
-    {
-        verdict = submission.rehearse(ctx, &plan.batches(), None).await?;
-    }
+    let mut verdict = submission.rehearse(ctx, &plan.batches(), None).await?;
     let deleted = submission.open.deleted_by_abort(&verdict.aborted);
     if !deleted.is_empty() {
         plan.expect_deletions(ctx, &deleted).await?;
         verdict = submission.rehearse(ctx, &plan.batches(), Some(verdict.aborted)).await?;
     }
+    let findings = SortedFindings::of(ctx, &verdict.plan, submission.force, |it| plan.source(it));
+    notes.print(&findings.warnings);
+    plan.review(ctx, &verdict.plan)?;
     if submission.is_dry_run {
-        return submission.report_dry_run(ctx, &plan.batches(), verdict).await;
+        return submission.report_dry_run(ctx, &plan.batches(), verdict, findings).await;
     }
+    // Ask nothing, abort nothing and write no batch if a later step would fail.
     submission.check(&verdict)?;
+    findings.check()?;
     let has_changes = !plan.batches().is_empty();
-    if let Some(question) = &submission.question
+    let warned =
+        submission.question_after_warning.as_ref().filter(|_| !findings.warnings.is_empty());
+    if let Some(question) = warned.or(submission.question.as_ref())
         && (has_changes || !verdict.aborted.is_empty())
     {
-        screen::write(std::io::stderr(), &question.preview).context("cannot show the plan")?;
+        let preview = format!("{}{}", question.preview, plan.preview());
+        screen::write(std::io::stderr(), &preview).context("cannot show the plan")?;
         notes.print(&verdict.notes);
         question.ask(&verdict.aborted, has_changes)?;
         plan.refresh(ctx).await?;
         if submission.aborts() {
             // The reply can take minutes, and an abort cannot be undone.
-            verdict = submission.rehearse(ctx, &plan.batches(), Some(verdict.aborted)).await?;
-            submission.check(&verdict)?;
+            let mut again =
+                submission.rehearse(ctx, &plan.batches(), Some(verdict.aborted)).await?;
+            submission.check(&again)?;
+            again.expected = verdict.expected;
+            verdict = again;
         }
     }
     if !verdict.aborted.is_empty() {
         notes.print(&verdict.notes);
         OpenRollouts::abort(ctx, &verdict.aborted).await?;
         plan.replan(ctx).await?;
+        verdict = submission.rehearse(ctx, &plan.batches(), Some(BTreeSet::new())).await?;
+        plan.review(ctx, &verdict.plan)?;
     }
     let batches = plan.batches();
-    let accepted = submission.send(ctx, &batches, &plan.resume_arguments()).await?;
+    let resume_arguments = plan.resume_arguments();
+    let accepted = submission.send(ctx, &batches, &verdict.expected, &resume_arguments).await?;
     for (batch, accepted) in batches.iter().zip(&accepted) {
         notes.print(&accepted.notes(batch, &submission.flags, false));
     }
-    warn_about_rules(ctx, &batches).await;
     let Submission { flags, undo, .. } = &submission;
     report::conclude(ctx, &batches, accepted, flags, *undo, plan.preamble()).await
 }
@@ -180,12 +197,23 @@ impl Submission {
         batches: &[PlannedBatch<'_>],
         aborted: Option<BTreeSet<u64>>,
     ) -> Result<Verdict> {
-        let Self { flags, open, is_dry_run, .. } = self;
-        let rehearsal =
-            Rehearsal { ctx, flags, open, is_dry_run: *is_dry_run, may_spare: aborted.is_none() };
+        let Self { flags, open, .. } = self;
+        let rehearsal = Rehearsal {
+            ctx,
+            flags,
+            open,
+            is_dry_run: self.is_dry_run,
+            may_spare: aborted.is_none(),
+            diffs: self.diffs,
+            is_thorough: self.is_dry_run
+                || self.question.is_some()
+                || self.aborts()
+                || batches.len() > 1,
+        };
         let candidates = || if flags.abort_rollouts { open.ids() } else { BTreeSet::new() };
-        let mut verdict = rehearsal.run(batches, aborted.unwrap_or_else(candidates)).await?;
         let advice = self.approval_advice(batches);
+        let verdict = rehearsal.run(batches, aborted.unwrap_or_else(candidates)).await;
+        let mut verdict = verdict.map_err(|error| rejection::explain(ctx, error, flags, advice))?;
         for refusal in &mut verdict.refusals {
             rejection::add_next_step(ctx, &mut refusal.error, flags, advice);
         }
@@ -208,8 +236,17 @@ impl Submission {
         &self,
         ctx: &CommandContext,
         batches: &[PlannedBatch<'_>],
-        verdict: Verdict,
+        mut verdict: Verdict,
+        findings: SortedFindings,
     ) -> Result<Submitted> {
+        for (name, text) in findings.mistakes {
+            // The namespace's validation reports the same mistake, and --force would not help.
+            let is_reported = verdict
+                .refusals
+                .iter()
+                .any(|it| it.name.as_ref() == Some(&name) && it.error.code == "invalid_content");
+            verdict.refusals.extend((!is_reported).then(|| Refusal::of_mistake(text)));
+        }
         PrintedNotes::default().print(&verdict.notes);
         if verdict.refusals.is_empty() {
             for id in &verdict.aborted {
@@ -220,7 +257,6 @@ impl Submission {
             let refusal = verdict.refusals.into_iter().next();
             return refusal.map_or(Ok(Submitted::Unchanged), |it| Err(it.error.into()));
         }
-        warn_about_rules(ctx, batches).await;
         let drafts = batches.iter().flat_map(PlannedBatch::drafts).collect();
         ctx.note_reach(ReachRequest::Drafts(drafts)).await;
         Ok(Submitted::Rehearsed(verdict))
@@ -230,12 +266,15 @@ impl Submission {
         &self,
         ctx: &CommandContext,
         batches: &[PlannedBatch<'_>],
+        expected: &[Vec<ExpectedVersion>],
         resume_arguments: &str,
     ) -> Result<Vec<Accepted>> {
         let mut accepted = Vec::with_capacity(batches.len());
-        for batch in batches {
+        for (index, batch) in batches.iter().enumerate() {
+            let expected = expected.get(index).map(Vec::as_slice).unwrap_or_default();
+            let flags = &self.flags;
             let request =
-                BatchRequest { batch, flags: &self.flags, is_dry_run: false, attaches: true };
+                BatchRequest { batch, flags, is_dry_run: false, attaches: true, expected };
             let error = match request.send(ctx).await {
                 Ok(result) => {
                     accepted.push(result);
@@ -258,11 +297,5 @@ impl Submission {
             );
         }
         Ok(accepted)
-    }
-}
-
-async fn warn_about_rules(ctx: &CommandContext, batches: &[PlannedBatch<'_>]) {
-    for batch in batches {
-        ctx.warn_about_rules(batch.changes()).await;
     }
 }

@@ -6,25 +6,25 @@ use std::io::IsTerminal;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::process::Command;
-use std::slice;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use quorate::api::native_types::plan::DiffScope;
 use quorate::auth::credentials::tokens::random_id;
 use quorate::codec::shell;
 
 use super::{report, unchanged};
-use crate::cli::config::diff::{DiffSide, unified_diff};
 use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::rollout::args::ApprovalFlag;
-use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch};
+use crate::cli::safe_changes::submit::findings::{self, Mistakes};
+use crate::cli::safe_changes::submit::plan::AtomicPlan;
 use crate::cli::safe_changes::submit::{NotConfirmed, Question, Submission, submit};
-use crate::client::change_request::{ConfigChange, publish};
+use crate::client::change_request::publish;
 use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::ServerError;
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{print, print_error};
+use crate::terminal::output::print_error;
 use crate::terminal::prompt::prompt_choice;
 use crate::terminal::text_file;
 
@@ -91,47 +91,28 @@ impl EditBuffer {
     }
 }
 
-/// The publish of edited content.
-struct EditPlan<'a> {
-    name: &'a ResourceName,
-    /// The configuration as it was when the editor opened.
-    original: &'a CurrentConfig,
-    content: &'a str,
-    change: ConfigChange,
-}
-
-impl ChangePlan for EditPlan<'_> {
-    fn batches(&self) -> Vec<PlannedBatch<'_>> {
-        vec![PlannedBatch::Configs(slice::from_ref(&self.change))]
-    }
-
-    /// Keeps a concurrent change to the metadata. If the content has changed, the publish keeps the
-    /// original MD5, so that the server reports a conflict.
-    async fn refresh(&mut self, ctx: &CommandContext) -> Result<()> {
-        let latest = ctx.fetch_latest(self.name).await?;
-        if latest.reported_md5 == self.original.reported_md5 {
-            self.change =
-                publish(self.name, self.content, &FileMetadata::default(), &latest).into();
-        }
-        Ok(())
-    }
+/// The flags of the command.
+pub(in crate::cli::config) struct EditFlags {
+    pub(in crate::cli::config) is_confirmed: bool,
+    pub(in crate::cli::config) force: bool,
+    pub(in crate::cli::config) approval: ApprovalFlag,
 }
 
 /// Opens the editor until the user accepts or rejects the result.
 pub(in crate::cli::config) async fn run(
     ctx: &CommandContext,
     name: &ResourceName,
-    is_confirmed: bool,
-    approval: &ApprovalFlag,
+    flags: &EditFlags,
 ) -> Result<CommandOutput> {
+    let is_confirmed = flags.is_confirmed;
     let current = ctx.fetch_latest(name).await?;
     current.check_keeps_data_key(name, None)?;
-    namespace_check::warn(ctx).await;
     if current.content().is_some() {
         ctx.audit_reveal(name).await?;
-    } else {
-        namespace_check::warn_about_group(ctx, name).await;
+    } else if !flags.force {
+        findings::check_name(ctx, name).await?;
     }
+    namespace_check::warn(ctx).await;
     if !is_confirmed && !std::io::stdin().is_terminal() {
         bail!("cannot ask for confirmation: standard input is not a terminal. Pass --yes");
     }
@@ -143,7 +124,7 @@ pub(in crate::cli::config) async fn run(
             draft.remove();
             return Ok(unchanged(ctx, name).into());
         }
-        let error = match publish_draft(ctx, name, &current, &draft, is_confirmed, approval).await {
+        let error = match publish_draft(ctx, name, &current, &draft, flags).await {
             Ok(output) => {
                 draft.remove();
                 return Ok(output);
@@ -162,9 +143,10 @@ pub(in crate::cli::config) async fn run(
     }
 }
 
-/// Returns whether the content failed validation, and the user chooses to edit it again.
+/// Returns whether the content has a mistake or failed validation, and the user chooses to edit it again.
 fn wants_to_correct(error: &anyhow::Error) -> bool {
-    if ServerError::of(error).is_none_or(|it| it.code != "invalid_content") {
+    let is_invalid = ServerError::of(error).is_some_and(|it| it.code == "invalid_content");
+    if !is_invalid && !error.is::<Mistakes>() {
         return false;
     }
     print_error(&format!("{error:#}"));
@@ -176,32 +158,37 @@ async fn publish_draft(
     name: &ResourceName,
     original: &CurrentConfig,
     draft: &EditBuffer,
-    is_confirmed: bool,
-    approval: &ApprovalFlag,
+    flags: &EditFlags,
 ) -> Result<CommandOutput> {
-    let content = &draft.content;
-    let has_warning = ctx.warn_about_content(name, original.type_to_send(name), content).await?;
-    let question = (!is_confirmed).then(|| {
-        let title = name.to_string();
-        let before = DiffSide::new(&title, original.content().unwrap_or_default());
-        print(&unified_diff(before, DiffSide::new("edited", content)));
-        let (action, replies, letters) = if has_warning {
-            ("publish despite the warning", "[E]dit again, [y]es, [n]o:", "eyn")
-        } else {
-            ("publish", "[Y]es, [n]o, [e]dit again:", "yne")
-        };
-        Question { preview: String::new(), action: action.to_owned(), replies, letters }
-    });
-    let change = publish(name, content, &FileMetadata::default(), original).into();
-    let mut plan = EditPlan { name, original, content, change };
-    plan.refresh(ctx).await?;
+    let EditFlags { is_confirmed, force, ref approval } = *flags;
+    // Keep a concurrent change to the metadata. If the content has changed, the publish keeps the
+    // original MD5, so that the server reports a conflict.
+    let latest = ctx.fetch_latest(name).await?;
+    let base = if latest.reported_md5 == original.reported_md5 { &latest } else { original };
+    let change = publish(name, &draft.content, &FileMetadata::default(), base);
+    let mut plan = AtomicPlan::new(vec![change.into()]);
+    let question = |action: &str, replies, letters| {
+        let question = Question { preview: String::new(), action: action.into(), replies, letters };
+        (!is_confirmed).then_some(question)
+    };
     // Repeating the command would start again from the stored content.
     let file = shell::quote(&draft.file.to_string_lossy());
     let mut request = format!("config publish {} {file} --request-approval", name.to_shell_words());
     request.extend(ctx.note.as_ref().map(|note| format!(" {}", shell::option("--note", note))));
     let approval_advice = Some(format!("request it with `{}`", ctx.command(&request)));
-    let submission =
-        Submission { flags: approval.into(), question, approval_advice, ..Submission::default() };
+    let submission = Submission {
+        flags: approval.into(),
+        force,
+        diffs: if is_confirmed { DiffScope::None } else { DiffScope::All },
+        question: question("publish", "[Y]es, [n]o, [e]dit again:", "yne"),
+        question_after_warning: question(
+            "publish despite the warning",
+            "[E]dit again, [y]es, [n]o:",
+            "eyn",
+        ),
+        approval_advice,
+        ..Submission::default()
+    };
     let submitted = submit(ctx, &mut plan, submission).await?;
-    report(ctx, name, slice::from_ref(&plan.change), submitted, "").await
+    Ok(report(ctx, name, &plan.changes, submitted, ""))
 }

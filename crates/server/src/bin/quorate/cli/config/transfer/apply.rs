@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
+use quorate::api::native_types::plan::{DiffScope, PlanReport};
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
 use quorate::domain::config::dubbo::is_published_by_dubbo;
-use quorate::domain::config::masking::{NamespaceSecrets, is_rules_key};
+use quorate::domain::config::masking::is_rules_key;
 use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
 use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use quorate::domain::operation::registry_document::RegistryDocument;
@@ -36,6 +37,7 @@ use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{
     ConfigChange, MAX_CHANGES, is_up_to_date, publish, row_matches, split_batches, split_rollouts,
 };
+use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::error_status;
 use crate::terminal::exit_code::CommandOutput;
@@ -84,6 +86,15 @@ impl ChangePlan for PlannedUpload<'_> {
         batches.into_iter().map(PlannedBatch::Configs).collect()
     }
 
+    fn review(&mut self, _ctx: &CommandContext, plan: &PlanReport) -> Result<()> {
+        self.plan.render(plan);
+        Ok(())
+    }
+
+    fn source(&self, name: &ResourceName) -> Option<String> {
+        self.input.configs.get(name).map(|config| config.source.to_string())
+    }
+
     fn preamble(&self) -> &str {
         &self.plan.text
     }
@@ -124,10 +135,6 @@ impl ConfigUpload {
         self.check_invalid(&input)?;
         let base = self.base.as_deref().map(|path| self.folder(path, ctx.namespace.as_deref()));
         let base = base.map(|folder| BaseTree::read(&folder, &input)).transpose()?;
-        for (name, config) in input.configs.iter().filter(|(name, _)| is_rules_key(name.parts())) {
-            ctx.add_secrets(&name.namespace, &NamespaceSecrets::parse(config.content.as_bytes()))
-                .await?;
-        }
         let open = self.open_rollouts(ctx, &input).await?;
         let aborts =
             if self.rollout.abort_rollouts { AbortStage::Ahead } else { AbortStage::NotRequested };
@@ -135,23 +142,30 @@ impl ConfigUpload {
         let mut plan = self.plan(ctx, &input, base.as_ref()).await?;
         let count = plan.changes.len();
         let is_atomic = matches!(self.mode, ApplyMode::Apply { .. });
-        ensure!(
-            !is_atomic || count <= MAX_CHANGES,
-            "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
-             namespace at a time with --namespace, or use `quorate config import --overwrite`"
-        );
+        self.check_count(count)?;
         let creates_rollout = self.rollout.is_requested() && !self.flags.dry_run && count > 0;
         if creates_rollout {
             omissions::warn(&plan.omissions);
         }
+        let mut planned = PlannedUpload { upload: &self, input: &input, base, plan };
+        let changes_rules = planned.plan.changes.iter().any(|it| is_rules_key(it.name().parts()));
         let submission = Submission {
             flags: self.rollout.clone(),
             is_dry_run: self.flags.dry_run,
+            force: self.flags.force,
+            diffs: match self.mode {
+                ApplyMode::Apply { .. } => DiffScope::All,
+                // The plans of the other batches would not obey the new masking rules.
+                ApplyMode::Import { .. } if changes_rules && planned.batches().len() > 1 => {
+                    DiffScope::None
+                }
+                // An import can create thousands of configurations.
+                ApplyMode::Import { .. } => DiffScope::Existing,
+            },
             open: open.clone(),
             undo: UndoOutput::Result,
             ..Submission::default()
         };
-        let mut planned = PlannedUpload { upload: &self, input: &input, base, plan };
         let submitted = submit(ctx, &mut planned, submission).await;
         plan = planned.plan;
         let mut written = None;
@@ -168,6 +182,7 @@ impl ConfigUpload {
                 return Ok(requested.output);
             }
             Ok(Submitted::Rehearsed(verdict)) => {
+                plan.has_only_mistakes = verdict.refusals.iter().all(|it| it.is_mistake());
                 for reason in verdict.refusals.iter().map(|it| it.describe()) {
                     plan.outcomes.entry("refused").or_default().push(reason);
                 }
@@ -180,6 +195,16 @@ impl ConfigUpload {
         }
         plan.extend_omissions(results.flat_map(|result| result.omissions.clone()).collect());
         Ok(plan.report(ctx, written.as_ref()))
+    }
+
+    /// Fails if `count` changes do not fit in the one request of `apply`.
+    fn check_count(&self, count: usize) -> Result<()> {
+        ensure!(
+            matches!(self.mode, ApplyMode::Import { .. }) || count <= MAX_CHANGES,
+            "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
+             namespace at a time with --namespace, or use `quorate config import --overwrite`"
+        );
+        Ok(())
     }
 
     /// Returns the open rollouts' changes to the configurations that the input determines.
@@ -240,7 +265,8 @@ impl ConfigUpload {
         if !self.open_rollouts(ctx, input).await?.ids().is_empty() {
             return Ok(None);
         }
-        let plan = self.plan(ctx, input, None).await?;
+        let mut plan = self.plan(ctx, input, None).await?;
+        plan.render(&PlanReport::default());
         Ok(plan.changes.is_empty().then(|| plan.report(ctx, None)))
     }
 
@@ -366,13 +392,20 @@ impl ConfigUpload {
             }
         }
         let existing: BTreeSet<ResourceName> = rows.keys().cloned().collect();
+        let mut differing = Vec::new();
         for (name, config) in &input.configs {
             let content = content_for(&input.layout, name, config, None);
             if !rows.remove(name).is_some_and(|row| {
                 row.is_readable() && row_matches(&row, &content, &config.metadata)
             }) {
-                self.plan_publish(ctx, &mut plan, &input.layout, name, config, base).await?;
+                differing.push((name, config));
             }
+        }
+        let names = differing.iter().map(|(name, _)| *name).filter(|name| existing.contains(name));
+        let mut stored = ctx.read_latest(&names.cloned().collect::<Vec<_>>()).await?;
+        for (name, config) in differing {
+            let live = stored.remove(name).unwrap_or_default();
+            self.plan_publish(&mut plan, &input.layout, name, config, &live, base)?;
         }
         // Publish policies last, so that they do not block the later batches of an import. Publish
         // version indexes first, so that no batch has a document that is not listed yet.
@@ -406,19 +439,18 @@ impl ConfigUpload {
         Ok(plan)
     }
 
-    async fn plan_publish(
+    fn plan_publish(
         &self,
-        ctx: &CommandContext,
         plan: &mut ApplyPlan,
         layout: &Layout,
         name: &ResourceName,
         config: &InputConfig,
+        live: &CurrentConfig,
         base: Option<&BaseCheck<'_>>,
     ) -> Result<()> {
-        let live = ctx.fetch_latest(name).await?;
         let content = content_for(layout, name, config, live.content());
-        if is_up_to_date(&content, &config.metadata, &live)
-            || base.is_some_and(|base| base.keeps_redelivery(name, &live))
+        if is_up_to_date(&content, &config.metadata, live)
+            || base.is_some_and(|base| base.keeps_redelivery(name, live))
         {
             return Ok(());
         }
@@ -426,19 +458,15 @@ impl ConfigUpload {
             plan.leave_to_dubbo(name);
             return Ok(());
         }
-        if !plan.check_base(base, name, &live) {
+        if !plan.check_base(base, name, live) {
             return Ok(());
         }
-        let change = publish(name, &content, &config.metadata, &live);
-        match (self.mode, live.content()) {
-            (ApplyMode::Import { overwrite: false, .. }, Some(_)) => {
-                let line = format!("! {name} exists and differs; pass --overwrite to replace it");
-                plan.record("kept", name, &line);
-                return Ok(());
-            }
-            // An import can create thousands of configurations, so it omits their diffs.
-            (ApplyMode::Import { .. }, None) => plan.record("created", name, &format!("+ {name}")),
-            _ => plan.record_diff(ctx, name, &live, Some(&change)).await?,
+        let change = publish(name, &content, &config.metadata, live);
+        let exists = live.content().is_some();
+        if exists && matches!(self.mode, ApplyMode::Import { overwrite: false, .. }) {
+            let line = format!("! {name} exists and differs; pass --overwrite to replace it");
+            plan.record("kept", name, &line);
+            return Ok(());
         }
         // An export writes the key next to the files, where it stays when a user edits them.
         let key = &config.metadata.encrypted_data_key;
@@ -447,11 +475,10 @@ impl ConfigUpload {
                 format!("{} needs a new encryptedDataKey, or --keep-data-keys", config.source)
             })?;
         }
-        ctx.warn_about_content(name, change.content_type(), &content).await?;
         let [before, after] =
             [live.content().unwrap_or_default(), &content].map(|it| listed_documents(name, it));
         plan.unlisted.extend(&before - &after);
-        plan.changes.push(change.into());
+        plan.add(change.into(), exists);
         Ok(())
     }
 }

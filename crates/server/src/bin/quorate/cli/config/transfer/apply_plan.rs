@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use quorate::api::native_types::config::ConfigSummary;
+use quorate::api::native_types::plan::{PlanReport, PlannedAction};
 use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::omissions::{Omission, OmissionReason};
 use quorate::domain::operation::config_kind::BulkOperation;
@@ -12,11 +13,11 @@ use serde::Serialize;
 use super::base::{BaseCheck, Conflict};
 use super::file_names::can_be_file;
 use super::input::TransferInput;
-use crate::cli::config::diff::masked_diff::LocalSide;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
+use crate::cli::safe_changes::submit::plan_text;
 use crate::cli::safe_changes::submit::report::Written;
-use crate::client::change_request::{ConfigChange, ConfigPublish};
+use crate::client::change_request::ConfigChange;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
@@ -26,18 +27,27 @@ use crate::terminal::output::{escape_control_chars, pluralize, pretty_json};
 #[derive(Default)]
 pub(super) struct ApplyPlan {
     pub(super) changes: Vec<ConfigChange>,
-    /// The text output.
+    /// The lines of the text output, in their order.
+    lines: Vec<PlanLine>,
+    /// The text output, as of the last [`Self::render`].
     pub(super) text: String,
     /// The `--json` output: entries by outcome.
     pub(super) outcomes: BTreeMap<&'static str, Vec<String>>,
-    /// Whether a node failed to report its listeners. If so, listeners are not queried again,
-    /// because every query would wait for that node.
+    /// Whether a node failed to report its listeners.
     has_unreachable_node: bool,
+    /// Whether a dry run was refused only because of mistakes, which the server would accept.
+    pub(super) has_only_mistakes: bool,
     pub(super) omissions: Vec<Omission>,
     /// The documents of the versions that the input removes from their version indexes.
     pub(super) unlisted: BTreeSet<ResourceName>,
     /// The configurations that `--base` forbids to write. A plan that has any is not used.
     pub(super) conflicts: Vec<Conflict>,
+}
+
+enum PlanLine {
+    Text(String),
+    /// The place of a change, which the server's plan describes.
+    Change(ResourceName),
 }
 
 /// The outcome of a configuration that is neither overwritten nor deleted, because Dubbo publishes it.
@@ -58,7 +68,7 @@ struct ApplyReport<'a> {
 
 impl ApplyPlan {
     pub(super) fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
-        self.text.extend([escape_control_chars(line).as_str(), "\n"]);
+        self.lines.push(PlanLine::Text(escape_control_chars(line) + "\n"));
         self.outcomes.entry(outcome).or_default().push(entry.to_string());
     }
 
@@ -69,7 +79,7 @@ impl ApplyPlan {
 
     pub(super) fn count_left_to_dubbo(&mut self) {
         let count = self.outcomes.get(DUBBO_OUTCOME).map_or(0, Vec::len);
-        self.text.push_str(&omissions::dubbo_line(count));
+        self.lines.push(PlanLine::Text(omissions::dubbo_line(count)));
     }
 
     /// Returns whether `--base` allows a write over `live`, and otherwise records the conflict.
@@ -86,35 +96,42 @@ impl ApplyPlan {
         !is_conflict
     }
 
-    /// Records a change with its diff and the number of listening clients.
-    pub(super) async fn record_diff(
-        &mut self,
-        ctx: &CommandContext,
-        name: &ResourceName,
-        live: &CurrentConfig,
-        after: Option<&ConfigPublish>,
-    ) -> Result<()> {
-        let mut clients = 0;
-        if !self.has_unreachable_node {
-            let response = ctx.listeners(name).await?;
-            clients = response.total;
-            self.has_unreachable_node = response.silent_nodes > 0;
-        }
-        let listeners = match clients {
-            0 => String::new(),
-            1 => " (1 listener)".to_owned(),
-            _ => format!(" ({clients} listeners)"),
+    /// Adds a change. `exists` tells whether its configuration does.
+    pub(super) fn add(&mut self, change: ConfigChange, exists: bool) {
+        let outcome = match change.as_publish() {
+            None => "removed",
+            Some(_) if exists => "changed",
+            Some(_) => "created",
         };
-        let (sign, outcome) = match (live.content(), after) {
-            (_, None) => ('-', "removed"),
-            (None, Some(_)) => ('+', "created"),
-            (Some(_), Some(_)) => ('~', "changed"),
+        self.outcomes.entry(outcome).or_default().push(change.name().to_string());
+        self.lines.push(PlanLine::Change(change.name()));
+        self.changes.push(change);
+    }
+
+    /// Builds the text, with the action, the listeners and the diff of each change in `plan`.
+    pub(super) fn render(&mut self, plan: &PlanReport) {
+        let configs = plan.changes.iter().map(|it| (ResourceName::from(&it.name), it));
+        let configs: BTreeMap<_, _> = configs.collect();
+        let describe = |name: &ResourceName| {
+            let Some(config) = configs.get(name) else {
+                return format!("- {name} (by the abort)\n");
+            };
+            let sign = match config.action {
+                PlannedAction::Create => '+',
+                PlannedAction::Update | PlannedAction::Unchanged => '~',
+                PlannedAction::Delete => '-',
+            };
+            let listeners = config.listeners.filter(|it| it.total > 0);
+            let listeners = listeners.map(|it| format!(" ({})", pluralize(it.total, "listener")));
+            let line = format!("{sign} {name}{}\n", listeners.unwrap_or_default());
+            escape_control_chars(&line) + &plan_text::diff(config, "server", "local")
         };
-        self.record(outcome, name, &format!("{sign} {name}{listeners}"));
-        let (content, content_type) = after.map(|it| (&*it.content, it.content_type())).unzip();
-        let after = LocalSide { name, label: "local", content, content_type };
-        self.text.push_str(&ctx.local_diff(live.side(name, "server"), after).await?);
-        Ok(())
+        let lines = self.lines.iter().map(|line| match line {
+            PlanLine::Text(text) => text.clone(),
+            PlanLine::Change(name) => describe(name),
+        });
+        self.text = lines.collect();
+        self.has_unreachable_node = plan.silent_nodes > 0;
     }
 
     /// Plans the deletion of the configurations in `unmatched`, which have no file in the input.
@@ -127,6 +144,7 @@ impl ApplyPlan {
     ) -> Result<()> {
         let ignored: BTreeSet<_> =
             input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
+        let mut pruned = Vec::new();
         for (name, row) in unmatched {
             if input.unmanaged.contains(&name) {
                 continue;
@@ -155,12 +173,15 @@ impl ApplyPlan {
                 self.record("kept", &name, &line);
                 continue;
             }
-            let live = ctx.fetch_latest(&name).await?;
-            if !self.check_base(base, &name, &live) {
-                continue;
+            pruned.push((name, row.md5));
+        }
+        // Only the comparison with the base needs the contents.
+        let names = pruned.iter().filter(|_| base.is_some()).map(|(name, _)| name.clone());
+        let mut stored = ctx.read_latest(&names.collect::<Vec<_>>()).await?;
+        for (name, md5) in pruned {
+            if self.check_base(base, &name, &stored.remove(&name).unwrap_or_default()) {
+                self.add(ConfigChange::remove(&name, md5), true);
             }
-            self.record_diff(ctx, &name, &live, None).await?;
-            self.changes.push(ConfigChange::remove(&name, row.md5));
         }
         Ok(())
     }
@@ -192,10 +213,11 @@ impl ApplyPlan {
         }
         let summary = match (rejected, written) {
             _ if self.changes.is_empty() => "no changes\n".to_owned(),
-            (Some(rejected), _) => escape_control_chars(&format!(
-                "the server would reject:\n  {}\n",
-                rejected.join("\n  ")
-            )),
+            (Some(rejected), _) => {
+                let subject = if self.has_only_mistakes { "command" } else { "server" };
+                let reasons = rejected.join("\n  ");
+                escape_control_chars(&format!("the {subject} would reject:\n  {reasons}\n"))
+            }
             (None, None) => format!("{} would be made\n", pluralize(self.changes.len(), "change")),
             (None, Some(written)) => written.summary(self.changes.len()),
         };

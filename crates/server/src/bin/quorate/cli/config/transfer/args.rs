@@ -14,6 +14,9 @@ pub(in crate::cli) struct TransferFlags {
     /// Show the changes without making them
     #[arg(long)]
     pub(super) dry_run: bool,
+    /// Publish despite a recognized mistake, such as a new syntax error or merge conflict markers
+    #[arg(long)]
+    pub(super) force: bool,
     /// Encoding of files without a byte order mark, such as gbk or latin1 [default: utf-8]
     #[arg(long, value_name = "NAME")]
     pub(super) encoding: Option<String>,

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use quorate::api::native_types::plan::PlanReport;
 use quorate::api::native_types::reach::ReachDraft;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde_json::Value;
 
+use super::plan_text;
 use crate::cli::applications::reach::draft_of;
 use crate::cli::context::CommandContext;
 use crate::client::change_request::{ConfigChange, ConfigPublish, publish, split_batches};
@@ -18,6 +20,22 @@ pub(in crate::cli) trait ChangePlan {
     /// Returns the requests that make the changes, or none if there is nothing to write.
     fn batches(&self) -> Vec<PlannedBatch<'_>>;
 
+    /// Receives the server's plan before anything is checked, asked or written, and again after an
+    /// abort.
+    fn review(&mut self, _ctx: &CommandContext, _plan: &PlanReport) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the text that precedes the question.
+    fn preview(&self) -> &str {
+        ""
+    }
+
+    /// Returns the file that a configuration's content comes from.
+    fn source(&self, _name: &ResourceName) -> Option<String> {
+        None
+    }
+
     /// Returns the text that starts the output if the changes become a rollout.
     fn preamble(&self) -> &str {
         ""
@@ -28,7 +46,7 @@ pub(in crate::cli) trait ChangePlan {
         String::new()
     }
 
-    /// Runs after the confirmation, and fails if the confirmed plan is outdated.
+    /// Runs after the confirmation, and fails if an input that the server's plan lacks is outdated.
     async fn refresh(&mut self, _ctx: &CommandContext) -> Result<()> {
         Ok(())
     }
@@ -121,6 +139,11 @@ impl PlannedBatch<'_> {
 #[derive(Default)]
 pub(in crate::cli) struct AtomicPlan {
     pub(in crate::cli) changes: Vec<ConfigChange>,
+    /// The server's plan, once it has been fetched.
+    pub(in crate::cli) planned: PlanReport,
+    /// The file that the content comes from.
+    pub(in crate::cli) file: Option<String>,
+    diffs: String,
     /// The publish of content that its configuration already has.
     unchanged: Option<ConfigPublish>,
     /// The deletions that an abort is expected to make.
@@ -128,8 +151,8 @@ pub(in crate::cli) struct AtomicPlan {
 }
 
 impl AtomicPlan {
-    pub(in crate::cli) const fn new(changes: Vec<ConfigChange>) -> Self {
-        Self { changes, unchanged: None, left_to_abort: Vec::new() }
+    pub(in crate::cli) fn new(changes: Vec<ConfigChange>) -> Self {
+        Self { changes, ..Self::default() }
     }
 
     /// Plans one publish, unless it `is_unchanged`.
@@ -145,6 +168,20 @@ impl AtomicPlan {
 impl ChangePlan for AtomicPlan {
     fn batches(&self) -> Vec<PlannedBatch<'_>> {
         split_batches(&self.changes, true).into_iter().map(PlannedBatch::Configs).collect()
+    }
+
+    fn review(&mut self, _ctx: &CommandContext, plan: &PlanReport) -> Result<()> {
+        self.diffs = plan_text::diffs(plan, self.file.as_deref().unwrap_or("edited"));
+        self.planned = plan.clone();
+        Ok(())
+    }
+
+    fn preview(&self) -> &str {
+        &self.diffs
+    }
+
+    fn source(&self, _name: &ResourceName) -> Option<String> {
+        self.file.clone()
     }
 
     async fn expect_deletions(
@@ -163,8 +200,10 @@ impl ChangePlan for AtomicPlan {
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
         // A rollout that completed just before its abort has deleted nothing.
         self.changes.append(&mut self.left_to_abort);
+        let names: Vec<_> = self.changes.iter().map(ConfigChange::name).collect();
+        let current = ctx.read_latest(&names).await?;
         for change in std::mem::take(&mut self.changes) {
-            let exists = ctx.fetch_latest(&change.name()).await?.content().is_some();
+            let exists = current.get(&change.name()).is_some_and(|it| it.content().is_some());
             match change {
                 change if exists => self.changes.push(change),
                 ConfigChange::Publish(publish) => self.changes.push(publish.into_creation().into()),

@@ -1,21 +1,23 @@
-//! Has the server check every step of a command: its batches, and the rollouts that it would abort.
+//! Fetches the plans of a command's batches, and has the server check the rollouts that the command
+//! would create or abort.
 
 use std::collections::BTreeSet;
-use std::slice;
 
 use anyhow::Result;
+use quorate::api::native_types::plan::{DiffScope, PlanRefusal, PlanReport};
 use quorate::api::native_types::rollout::RolloutView;
+use quorate::codec::form::encoded;
+use quorate::domain::rollout::progress::RolloutState;
 use serde_json::json;
 
-use super::plan::PlannedBatch;
+use super::plan::{BuildingRoute, PlannedBatch};
 use super::rejection::Refusal;
 use super::report::Verdict;
-use super::request::BatchRequest;
+use super::request::{Accepted, BatchRequest};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
-use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, ServerError};
 
@@ -29,6 +31,9 @@ pub(super) struct Rehearsal<'a> {
     pub(super) is_dry_run: bool,
     /// Whether a rollout that already has the changes is kept instead of aborted.
     pub(super) may_spare: bool,
+    pub(super) diffs: DiffScope,
+    /// Whether the routes that have no plan get a dry run. Otherwise the real request is their check.
+    pub(super) is_thorough: bool,
 }
 
 impl Rehearsal<'_> {
@@ -39,14 +44,30 @@ impl Rehearsal<'_> {
     ) -> Result<Verdict> {
         let mut verdict = Verdict { aborted, ..Verdict::default() };
         for batch in batches {
-            let Some(error) = self.check(batch, &mut verdict).await? else { continue };
-            let whole = Refusal { name: None, error };
-            if self.lists_each_change(batch, &whole) {
-                let each = self.check_each(batch.changes(), &whole, &verdict.aborted).await?;
-                verdict.refusals.extend(each);
+            let request = BatchRequest {
+                batch,
+                flags: self.flags,
+                is_dry_run: true,
+                attaches: true,
+                expected: &[],
+            };
+            let is_restore =
+                matches!(batch, PlannedBatch::Built { route: BuildingRoute::Restore, .. });
+            let mut refusals = Vec::new();
+            if is_restore {
+                verdict.expected.push(Vec::new());
             } else {
-                verdict.refusals.push(whole);
+                refusals = self.plan(&request, &mut verdict).await?;
             }
+            let needs_dry_run = match refusals.first() {
+                // The plan does not know how the CLI explains a denial, and does not record it.
+                Some(first) => first.error.status == 403 && !self.is_dry_run,
+                None => self.is_thorough && (is_restore || request.creates_rollout()),
+            };
+            if needs_dry_run && let Some(error) = self.check(request, &mut verdict).await? {
+                refusals = vec![Refusal { name: None, error }];
+            }
+            verdict.refusals.extend(refusals);
         }
         if verdict.refusals.is_empty() {
             verdict.refusals = self.check_aborts(&verdict.aborted, batches.is_empty()).await?;
@@ -54,19 +75,60 @@ impl Rehearsal<'_> {
         if self.is_dry_run {
             let denials = verdict.refusals.extract_if(.., |it| self.is_write_denial(&it.error));
             let denials: Vec<_> = denials.collect();
-            verdict.notes.extend(denials.first().map(|denial| preview_warning(denial, batches)));
+            verdict.notes.extend(preview_warning(&denials, batches));
         }
         Ok(verdict)
     }
 
-    /// Returns the rejection of a batch, unless the aborts would remove its cause.
+    /// Adds the plan of a batch to the verdict, and returns the refusals that apply to the command.
+    async fn plan(
+        &self,
+        request: &BatchRequest<'_>,
+        verdict: &mut Verdict,
+    ) -> Result<Vec<Refusal>> {
+        let result = request.plan(self.ctx, self.diffs).await?;
+        let plan = result.plan.clone().unwrap_or_default();
+        let is_preview = self.is_dry_run && plan.refusals.iter().any(|it| it.status == 403);
+        let mut refusals = Vec::new();
+        let mut reported = BTreeSet::new();
+        for found in &plan.refusals {
+            let is_lock = found.code == "in_rollout";
+            let lock = found.details.get("rollout").and_then(|id| id.parse().ok());
+            let is_aborted = is_lock && lock.is_some_and(|id| verdict.aborted.contains(&id));
+            let is_obstacle = is_lock || found.is_policy;
+            // A rollout satisfies the policy, and can attach to the one that holds the lock.
+            if is_aborted || is_obstacle && request.creates_rollout() {
+                continue;
+            }
+            if found.status != 403 && found.change.is_some_and(|it| !reported.insert(it)) {
+                continue;
+            }
+            let refusal = refusal_of(&plan, found);
+            if is_preview && is_obstacle {
+                // The job that writes has other credentials, and may have other flags.
+                verdict
+                    .notes
+                    .push(format!("note: a direct write would fail: {}", refusal.describe()));
+            } else {
+                refusals.push(refusal);
+            }
+        }
+        if refusals.is_empty() && !request.creates_rollout() {
+            let accepted = Accepted::Result(Box::new(result));
+            verdict.notes.extend(accepted.notes(request.batch, self.flags, true));
+            verdict.notes.extend(pending_warnings(&plan, self.flags, &verdict.aborted));
+        }
+        verdict.add_plan(plan);
+        Ok(refusals)
+    }
+
+    /// Returns the rejection of a dry run without a plan, unless the aborts would remove its cause.
     async fn check(
         &self,
-        batch: &PlannedBatch<'_>,
+        mut request: BatchRequest<'_>,
         verdict: &mut Verdict,
     ) -> Result<Option<ServerError>> {
-        let mut request =
-            BatchRequest { batch, flags: self.flags, is_dry_run: true, attaches: true };
+        let batch = request.batch;
         let mut result = request.send(self.ctx).await;
         let is_aborted = |error: &ServerError| {
             let id = error.detail("rollout").and_then(|id| id.parse().ok());
@@ -101,47 +163,6 @@ impl Rehearsal<'_> {
         Ok(Some(error).filter(|it| it.code != "in_rollout" || !is_aborted(it)))
     }
 
-    /// Returns whether to check the changes of a rejected batch one by one. Like a write, a dry run
-    /// stops at its first error.
-    fn lists_each_change(&self, batch: &PlannedBatch<'_>, whole: &Refusal) -> bool {
-        let may_write_nothing =
-            whole.error.status == 403 && whole.error.detail("resource").is_none();
-        self.is_dry_run
-            && !self.flags.is_requested()
-            && !batch.changes().is_empty()
-            && !may_write_nothing
-    }
-
-    async fn check_each(
-        &self,
-        changes: &[ConfigChange],
-        whole: &Refusal,
-        aborted: &BTreeSet<u64>,
-    ) -> Result<Vec<Refusal>> {
-        if let [only] = changes {
-            return Ok(vec![Refusal { name: Some(only.name()), error: whole.error.clone() }]);
-        }
-        // A creation that exceeds a quota alone can fit together with a deletion.
-        let frees_capacity = whole.error.code != "quota_exceeded"
-            && changes.iter().any(|it| it.as_publish().is_none());
-        let mut refusals = Vec::new();
-        for change in changes {
-            let mut verdict = Verdict { aborted: aborted.clone(), ..Verdict::default() };
-            let batch = PlannedBatch::Configs(slice::from_ref(change));
-            if let Some(error) = self.check(&batch, &mut verdict).await? {
-                let is_count = error.detail("limit").is_some_and(|limit| limit != "size");
-                if !(frees_capacity && is_count) {
-                    refusals.push(Refusal { name: Some(change.name()), error });
-                }
-            }
-        }
-        // Changes can also be rejected only together, as by a quota.
-        if refusals.iter().all(|it| it.error.code != whole.error.code) {
-            refusals.push(whole.clone());
-        }
-        Ok(refusals)
-    }
-
     /// Returns a refusal unless the user may abort all of the rollouts.
     async fn check_aborts(
         &self,
@@ -155,7 +176,7 @@ impl Rehearsal<'_> {
             // Without a batch, nothing has shown yet whether the user may only read.
             if writes_nothing
                 && let Err(error) =
-                    self.ctx.server.predict_publish(&ResourceName::from(&row.name), None).await
+                    self.ctx.server.check_write_permission(&ResourceName::from(&row.name)).await
                 && let Some(error) = ServerError::of(&error).filter(|it| self.is_write_denial(it))
             {
                 return Ok(vec![Refusal { name: None, error: error.clone() }]);
@@ -182,6 +203,28 @@ impl Rehearsal<'_> {
     }
 }
 
+fn refusal_of(plan: &PlanReport, found: &PlanRefusal) -> Refusal {
+    let PlanRefusal { change, status, code, message, details, .. } = found.clone();
+    let config = change.and_then(|change| plan.changes.get(change.checked_sub(1)?));
+    let details: Vec<_> =
+        details.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
+    let error = ServerError { status, message, code, details: details.join("&"), change };
+    Refusal { name: config.map(|it| ResourceName::from(&it.name)), error }
+}
+
+/// Names the pending rollouts that a direct write would end.
+fn pending_warnings(
+    plan: &PlanReport,
+    flags: &RolloutFlags,
+    aborted: &BTreeSet<u64>,
+) -> Vec<String> {
+    let all = plan.changes.iter().flat_map(|it| &it.rollouts);
+    let pending = all.filter(|it| it.state == RolloutState::Pending && !flags.is_requested());
+    let ids: BTreeSet<_> = pending.map(|it| it.id).collect();
+    let warning = |id| format!("warning: pending rollout {id} would end as conflicted");
+    ids.difference(aborted).map(warning).collect()
+}
+
 /// Returns a rollout, or fails as its revert would. Changes nothing.
 pub(in crate::cli) async fn check_revert(
     ctx: &CommandContext,
@@ -191,14 +234,16 @@ pub(in crate::cli) async fn check_revert(
     ctx.server.post_json(&path, &json!({"reason": ctx.note, "dryRun": true})).await
 }
 
-fn preview_warning(denial: &Refusal, batches: &[PlannedBatch<'_>]) -> String {
+fn preview_warning(denials: &[Refusal], batches: &[PlannedBatch<'_>]) -> Option<String> {
+    let denial = denials.first()?;
     let names: Vec<_> = batches.iter().flat_map(PlannedBatch::names).collect();
-    let name = denial.name.as_ref().or(names.first().filter(|_| names.len() == 1));
+    let name = denial.name.as_ref().filter(|_| denials.len() < names.len());
+    let name = name.or(names.first().filter(|_| names.len() == 1));
     let subject = name.map_or_else(|| "these configurations".to_owned(), ResourceName::to_string);
-    format!(
+    Some(format!(
         "warning: this is only a preview, because you lack the permission to write {subject}: {}",
         denial.error.message
-    )
+    ))
 }
 
 /// Returns whether an error is the server's verdict on the change, and not a failure to give one.

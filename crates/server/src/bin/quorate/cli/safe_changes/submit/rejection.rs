@@ -14,7 +14,20 @@ pub(in crate::cli) struct Refusal {
     pub(in crate::cli) error: ServerError,
 }
 
+/// The code of a refusal by the CLI itself.
+const MISTAKE: &str = "mistake";
+
 impl Refusal {
+    /// Returns the refusal of a mistake in the plan. The message names the configuration.
+    pub(super) fn of_mistake(message: String) -> Self {
+        let error = ServerError { message, code: MISTAKE.to_owned(), ..ServerError::default() };
+        Self { name: None, error }
+    }
+
+    pub(in crate::cli) fn is_mistake(&self) -> bool {
+        self.error.code == MISTAKE
+    }
+
     /// Returns the reason, after the configuration's name.
     pub(in crate::cli) fn describe(&self) -> String {
         let name = self.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();

@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::config::ChangesResult;
+use quorate::api::native_types::plan::{ExpectedVersion, PlanReport};
 use quorate::api::native_types::reach::ReachRequest;
 use quorate::codec::shell;
 use serde_json::{Map, Value};
@@ -34,6 +35,10 @@ pub(in crate::cli) enum Submitted {
 #[derive(Default)]
 pub(in crate::cli) struct Verdict {
     pub(in crate::cli) refusals: Vec<Refusal>,
+    /// The plans of all batches, joined.
+    pub(in crate::cli) plan: Box<PlanReport>,
+    /// The versions that each batch's plan saw.
+    pub(super) expected: Vec<Vec<ExpectedVersion>>,
     /// The rollouts that the command aborts.
     pub(super) aborted: BTreeSet<u64>,
     pub(super) notes: Vec<String>,
@@ -54,6 +59,16 @@ pub(in crate::cli) struct DryRunText<'a> {
 }
 
 impl Verdict {
+    pub(super) fn add_plan(&mut self, plan: PlanReport) {
+        self.expected.push(plan.expected.clone());
+        if self.expected.len() == 1 {
+            *self.plan = plan;
+        } else {
+            self.plan.changes.extend(plan.changes);
+            self.plan.silent_nodes = self.plan.silent_nodes.max(plan.silent_nodes);
+        }
+    }
+
     /// Fails with the first refusal, for a command whose output has no place for one.
     pub(in crate::cli) fn check(&self, noun: &str) -> Result<()> {
         let Some(refusal) = self.refusals.first() else { return Ok(()) };

@@ -1,7 +1,8 @@
-//! Sends one batch to the route that the flags select, as a dry run or for real.
+//! Sends one batch to the route that the flags select: for its plan, as a dry run or for real.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use quorate::api::native_types::config::ChangesResult;
+use quorate::api::native_types::plan::{DiffScope, ExpectedVersion};
 use quorate::api::native_types::rollout::RolloutView;
 use serde_json::{Value, json};
 
@@ -10,8 +11,15 @@ use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
 use crate::client::change_request::{CHANGES_PATH, ConfigChange};
+use crate::client::failover::NoResponse;
 use crate::client::response::{Received, parse_response};
+use crate::client::server_release::ServerTooOld;
 use crate::terminal::output::{plain_text, pluralize};
+
+/// If the connection fails while content larger than this is uploaded, the CLI suspects the
+/// server's request size limit. Such content may not fit in the socket buffers, so the server can
+/// close the connection during the upload.
+const LARGE_CONTENT_BYTES: usize = 64 << 10;
 
 /// The response to a batch that the server has accepted.
 pub(super) enum Accepted {
@@ -102,15 +110,15 @@ pub(super) struct BatchRequest<'a> {
     pub(super) is_dry_run: bool,
     /// Whether an open rollout with the same changes serves as the result, and another one conflicts.
     pub(super) attaches: bool,
+    /// The versions that the plan saw.
+    pub(super) expected: &'a [ExpectedVersion],
 }
 
 impl BatchRequest<'_> {
-    pub(super) async fn send(&self, ctx: &CommandContext) -> Result<Accepted> {
+    /// Returns the route and the body of the request, unless the changes become a rollout.
+    fn direct(&self, ctx: &CommandContext) -> (&'static str, Value) {
         let flags = self.flags;
         let (path, mut body) = match self.batch {
-            PlannedBatch::Configs(changes) if flags.is_requested() => {
-                return self.create_rollout(ctx, changes).await;
-            }
             PlannedBatch::Configs(changes) => (CHANGES_PATH, json!({"changes": changes})),
             PlannedBatch::Built { route: BuildingRoute::Rollback, body, .. } => {
                 ("/quorate/v1/changes/rollback", body.clone())
@@ -124,8 +132,67 @@ impl BatchRequest<'_> {
         set(&mut body, "waitForListeners", flags.wait.then_some("all"));
         set(&mut body, "note", ctx.note.as_deref());
         set(&mut body, "emergency", ctx.emergency.as_deref());
-        set_flag(&mut body, "requestApproval", flags.request_approval);
+        set_flag(&mut body, "requestApproval", flags.request_approval && !self.creates_rollout());
         set_flag(&mut body, "dryRun", self.is_dry_run);
+        self.set_expected(&mut body);
+        (path, body)
+    }
+
+    fn set_expected(&self, body: &mut Value) {
+        set(body, "expected", (!self.expected.is_empty()).then(|| json!(self.expected)));
+    }
+
+    /// Returns whether the request goes to the route of rollouts.
+    pub(super) fn creates_rollout(&self) -> bool {
+        matches!(self.batch, PlannedBatch::Configs(_)) && self.flags.is_requested()
+    }
+
+    /// Fetches the plan of a dry run. That of a rollout describes its changes as a direct write.
+    pub(super) async fn plan(
+        &self,
+        ctx: &CommandContext,
+        diffs: DiffScope,
+    ) -> Result<Received<ChangesResult>> {
+        let (path, body) = self.direct(ctx);
+        let parts = match diffs {
+            // A command that shows no diff shows no count, and need not wait for a slow node.
+            DiffScope::None => "diffs=none&listeners=false",
+            DiffScope::Existing => "diffs=existing",
+            DiffScope::All => "diffs=all",
+        };
+        let path = format!("{path}?plan=true&{parts}&mask=built-in&reveal={}", ctx.is_revealed);
+        let publishes = self.batch.changes().iter().filter_map(ConfigChange::as_publish);
+        let bytes: usize = publishes.map(|it| it.content.len()).sum();
+        let too_large = format!(
+            "content of {bytes} bytes exceeds the server's request limit (form_body_max_bytes)"
+        );
+        // This is the first request that carries the content. A server that rejects it as too large can
+        // close the connection before the client reads the 413.
+        let result: Received<ChangesResult> = match ctx.server.post(&path, &body).await {
+            Ok(response) if response.status == 413 && bytes > 0 => bail!(too_large),
+            Ok(response) => parse_response(&response)?,
+            Err(error)
+                if bytes > LARGE_CONTENT_BYTES
+                    && error.is::<NoResponse>()
+                    && ctx.server.get("/v3/console/health/liveness").await.is_ok() =>
+            {
+                bail!("the server closed the connection, probably because {too_large}");
+            }
+            Err(error) => return Err(error),
+        };
+        // A load balancer can pass the request to another node than the one that the CLI has checked.
+        if result.plan.is_none() {
+            let feature = "plans".to_owned();
+            return Err(ServerTooOld::Lacks { release: None, feature }.into());
+        }
+        Ok(result)
+    }
+
+    pub(super) async fn send(&self, ctx: &CommandContext) -> Result<Accepted> {
+        if self.creates_rollout() {
+            return self.create_rollout(ctx, self.batch.changes()).await;
+        }
+        let (path, body) = self.direct(ctx);
         let result = ctx.server.post_json(path, &body).await?;
         if !self.is_dry_run {
             for publish in self.batch.changes().iter().filter_map(ConfigChange::as_publish) {
@@ -148,6 +215,7 @@ impl BatchRequest<'_> {
         set(&mut body, "reason", ctx.note.as_deref());
         set_flag(&mut body, "attach", self.attaches);
         set_flag(&mut body, "dryRun", self.is_dry_run);
+        self.set_expected(&mut body);
         let mut response = ctx.server.post(ROLLOUTS_PATH, &body).await?;
         let is_new = response.status == 201;
         if is_new {

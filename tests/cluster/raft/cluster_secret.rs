@@ -17,7 +17,9 @@ pub(crate) fn secret_file(home: &tempfile::TempDir, name: &str) -> String {
 async fn node_with_wrong_secret_is_rejected() {
     let home = tempfile::tempdir().unwrap();
     let [right, wrong] = ["right", "wrong"].map(|name| secret_file(&home, name));
-    let options = Options::default().with("--cluster-secret-file", right.clone());
+    // Each write needs both remaining nodes, so one late heartbeat must not start an election.
+    let options = Options::default().stable_leader().long_write_deadline();
+    let options = options.with("--cluster-secret-file", right.clone());
     let mut cluster = Cluster::start_with(3, &options).await;
     let key = Key::new("guarded");
     let outside = cluster.followers().await[0];

@@ -64,7 +64,8 @@ pub(super) struct Subject {
     /// The steps before every write that may succeed.
     #[serde(default)]
     pub(super) reset: Vec<Step>,
-    /// The reads that show the effect of a write.
+    /// The reads that show the effect of a write. After `reset` and `prepare`, no background task
+    /// may change their responses, because that counts as the effect of a forbidden write.
     #[serde(default)]
     pub(super) state: Vec<String>,
     pub(super) rows: Vec<Rows>,

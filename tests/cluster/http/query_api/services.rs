@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::column;
 use crate::auth::fixture::AuthCluster;
-use crate::harness::{Cluster, READY_TIMEOUT, quorate_with, wait_until};
+use crate::harness::{Cluster, Options, READY_TIMEOUT, quorate_with, wait_until, wait_until_eq};
 
 #[tokio::test]
 async fn service_status_counts_what_clients_receive() {
@@ -76,7 +76,8 @@ async fn wait_for_reason(cluster: &Cluster, service: &str, reason: &str) -> Valu
 
 #[tokio::test]
 async fn unhealthy_cause_is_reported_by_every_node() {
-    let cluster = Cluster::start(3).await;
+    let options = Options::default().stable_leader().long_write_deadline();
+    let cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
     let call = async |method, path: String| {
         let response = cluster.client(1).call(method, &path).await.unwrap();
@@ -113,5 +114,6 @@ async fn unhealthy_cause_is_reported_by_every_node() {
     call("DELETE", format!("{instance}&serviceName=db&ephemeral=false")).await;
     call("DELETE", service.to_owned()).await;
     let path = "/quorate/v1/services/instances?group=g&service=db";
-    assert_eq!(cluster.client(1).get_path(path).await.unwrap().status, 404);
+    // An outage check that began before the deletion lists the service again, until the next check.
+    wait_until_eq(404, async || cluster.client(1).get_path(path).await.unwrap().status).await;
 }

@@ -293,6 +293,34 @@ async fn conflicts_follow_the_policy_and_keep_the_loser_in_history() {
 }
 
 #[tokio::test]
+async fn follow_keeps_edits_in_quorate_and_syncs_the_other_configs_by_default() {
+    let migration = MigrationFixture::new().await;
+    let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
+    for name in ["deleted", "edited", "other"] {
+        publish(nacos, name, "1").await;
+    }
+    migration.run("copy FROM").await.expect_success();
+    for name in ["deleted", "edited"] {
+        publish(quorate, name, "q").await;
+    }
+    call(nacos, "DELETE", &config("deleted")).await;
+    for name in ["edited", "other"] {
+        publish(nacos, name, "n").await;
+    }
+    let log = Follow::once(&migration, &[]).await;
+    assert_eq!(log.matches("CONFLICT").count(), 2, "{log}");
+    assert_contents(&migration, "deleted", [None, Some("q")]).await;
+    assert_contents(&migration, "edited", [Some("n"), Some("q")]).await;
+    assert_contents(&migration, "other", [Some("n"); 2]).await;
+    let finished = migration.run("finish FROM").await;
+    assert!(!finished.success && finished.stdout.contains("public/G/edited"), "{finished:?}");
+
+    publish(nacos, "edited", "q").await;
+    let log = Follow::once(&migration, &[]).await;
+    assert_eq!(log.matches("CONFLICT").count(), 1, "{log}");
+}
+
+#[tokio::test]
 async fn one_way_never_writes_configs_to_nacos() {
     let migration = MigrationFixture::new().await;
     let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));

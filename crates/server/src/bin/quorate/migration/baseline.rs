@@ -87,7 +87,6 @@ struct BaselineDocument {
     version: Option<u32>,
     from: Option<String>,
     follower: Option<String>,
-    upgraded: bool,
     unlisted_namespaces: BTreeSet<String>,
     items: Vec<(ItemKey, BaselineEntry)>,
 }
@@ -100,9 +99,6 @@ pub(super) struct BaselineHeader {
     /// The random ID of the `follow` process that owns the sync. Only one process may sync at a
     /// time.
     pub(super) follower: Option<String>,
-    /// True if the migration began with an earlier release, which recorded no baseline. For an item
-    /// that differs, it is then unknown which side changed.
-    pub(super) is_upgraded: bool,
     /// Namespaces that hold data but were never created in Nacos.
     pub(super) unlisted_namespaces: BTreeSet<String>,
 }
@@ -266,13 +262,10 @@ impl Baseline {
     }
 
     fn serialize(&self) -> Result<String> {
-        let BaselineHeader { from, follower, is_upgraded, unlisted_namespaces } =
-            self.header.clone();
+        let BaselineHeader { from, follower, unlisted_namespaces } = self.header.clone();
         let items = self.entries.clone().into_iter().collect();
         let version = Some(VERSION);
-        let upgraded = is_upgraded;
-        let document =
-            BaselineDocument { version, from, follower, upgraded, unlisted_namespaces, items };
+        let document = BaselineDocument { version, from, follower, unlisted_namespaces, items };
         Ok(serde_json::to_string(&document)?)
     }
 }
@@ -285,16 +278,12 @@ fn parse(text: &str) -> Result<(BaselineHeader, BTreeMap<ItemKey, BaselineEntry>
             state_name()
         )
     };
-    let BaselineDocument { version, from, follower, upgraded, unlisted_namespaces, items } =
+    let BaselineDocument { version, from, follower, unlisted_namespaces, items } =
         serde_json::from_str(text).with_context(invalid)?;
     if version.is_some_and(|version| version != VERSION) {
         bail!(invalid());
     }
-    let is_upgraded = upgraded || version.is_none();
-    Ok((
-        BaselineHeader { from, follower, is_upgraded, unlisted_namespaces },
-        items.into_iter().collect(),
-    ))
+    Ok((BaselineHeader { from, follower, unlisted_namespaces }, items.into_iter().collect()))
 }
 
 #[cfg(test)]
@@ -306,7 +295,12 @@ mod tests {
         let text = r#"{"from":"http://a:1","namespaces":[],"follower":"x","detailsSeen":true,
             "equalAt":1797992251057,"unsettled":{"public/G/a":0}}"#;
         let (header, entries) = parse(text).unwrap();
-        assert!(header.is_upgraded && entries.is_empty());
+        assert!(header.from.is_some() && entries.is_empty());
+    }
+
+    #[test]
+    fn state_with_upgraded_field_is_readable() {
+        assert!(parse(r#"{"version":1,"upgraded":true}"#).is_ok());
     }
 
     #[test]

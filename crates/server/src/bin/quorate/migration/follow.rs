@@ -51,7 +51,7 @@ pub(super) async fn follow(
     let mut interrupt = listen(SignalKind::interrupt())?;
 
     let mut baseline = Baseline::load(servers.quorate).await?;
-    log_start(&baseline, url, options.sync);
+    log_start(&baseline, url);
     let id = random_string(16)?;
     baseline.claim(servers.quorate, url, id).await?;
 
@@ -92,7 +92,7 @@ pub(super) async fn follow(
     Ok(String::new().into())
 }
 
-fn log_start(baseline: &Baseline, url: &str, options: SyncOptions) {
+fn log_start(baseline: &Baseline, url: &str) {
     let items = baseline.entries().count();
     let started = SyncEvent::info("sync started; run `quorate migrate finish` to end it");
     log::print(&started.with("nacos", url).with("baseline_items", items));
@@ -103,12 +103,7 @@ fn log_start(baseline: &Baseline, url: &str, options: SyncOptions) {
         );
         log::print(&event.with("previous", previous));
     }
-    if header.is_upgraded && options.on_conflict.is_none() {
-        log::print(&SyncEvent::warn(
-            "an earlier release started this migration without a baseline; items that already differ are \
-             skipped unless you pass --on-conflict",
-        ));
-    } else if items == 0 {
+    if items == 0 {
         log::print(&SyncEvent::warn(
             "no baseline; items that exist in only one cluster are copied to the other, and none is deleted",
         ));

@@ -37,10 +37,9 @@ type Fingerprints = PerSide<Option<Fingerprint>>;
 pub(super) type Candidates = BTreeMap<ItemKey, PerSide<Option<String>>>;
 
 /// Options that control how `follow` resolves differences.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct SyncOptions {
-    /// `None` if `--on-conflict` was not given.
-    pub(crate) on_conflict: Option<SyncConflictPolicy>,
+    pub(crate) on_conflict: SyncConflictPolicy,
     /// Never write configs, beta releases or namespaces to Nacos.
     pub(crate) is_one_way: bool,
     /// Disables the guard against mass deletion.
@@ -275,10 +274,7 @@ impl<'a> Syncer<'a> {
         {
             agreed = agreed.map(|it| it.as_ref().map(|it| it.with_check(check)));
         }
-        let is_unknown = self.baseline.header().is_upgraded && agreed == PerSide::default();
-        let default = if is_unknown { SyncConflictPolicy::Skip } else { SyncConflictPolicy::Nacos };
-        let policy = self.options.on_conflict.unwrap_or(default);
-        let (source, is_conflict) = match decide(&current, &agreed, policy) {
+        let (source, is_conflict) = match decide(&current, &agreed, self.options.on_conflict) {
             SyncDecision::InSync => return Ok(SyncStep::Agree(current)),
             SyncDecision::Propagate(source) => (source, false),
             SyncDecision::Conflict { winner: Some(source) } => (source, true),

@@ -78,9 +78,8 @@ pub(in crate::cli) struct FollowArgs {
     #[arg(default_value = "3s", hide_default_value = true)]
     pub(super) every: Duration,
     /// Side that wins when an item changed in both clusters; skip leaves both as they are
-    /// [default: nacos]
-    #[arg(long, value_name = "POLICY")]
-    pub(super) on_conflict: Option<SyncConflictPolicy>,
+    #[arg(long, value_name = "POLICY", default_value = "skip")]
+    pub(super) on_conflict: SyncConflictPolicy,
     /// Never write configurations, beta releases or namespaces to Nacos; instances still sync both
     /// ways
     #[arg(long)]

@@ -140,11 +140,7 @@ impl World {
         let process = async {
             let mut baseline = Baseline::load(&quorate).await?;
             baseline.claim(&quorate, "nacos", self.below(1 << 30).to_string()).await?;
-            let options = SyncOptions {
-                on_conflict: Some(on_conflict),
-                is_one_way: false,
-                trusts_losses: true,
-            };
+            let options = SyncOptions { on_conflict, is_one_way: false, trusts_losses: true };
             let syncer =
                 Syncer::new(PerSide { nacos: &nacos, quorate: &quorate }, baseline, options, &log);
             let namespaces = ["public", "dev", "test", "never-created"].map(str::to_owned).to_vec();

@@ -12,21 +12,42 @@ pub(super) enum SqlDialect {
 
 const MYSQL_WORDS: [&str; 5] =
     ["auto_increment", "foreign_key_checks", "longtext", "sql_mode", "utf8mb4"];
-const STANDARD_WORDS: [&str; 8] = [
+const MYSQL_PHRASES: [&[&str]; 4] =
+    [&["duplicate", "key"], &["insert", "ignore"], &["names", "utf8"], &["replace", "into"]];
+/// MySQL also accepts `int8` and `serial`, and MariaDB has sequences and `nextval`.
+const STANDARD_WORDS: [&str; 12] = [
     "bigserial",
+    "bytea",
     "client_encoding",
     "identity_insert",
+    "jsonb",
     "pg_catalog",
+    "plpgsql",
     "search_path",
     "standard_conforming_strings",
+    "timestamptz",
     "to_clob",
     "varchar2",
+];
+const STANDARD_PHRASES: [&[&str]; 12] = [
+    &["always", "as", "identity"],
+    &["comment", "on", "column"],
+    &["comment", "on", "table"],
+    &["content", "clob"],
+    &["default", "as", "identity"],
+    &["from", "stdin"],
+    &["on", "conflict"],
+    &["overriding", "system", "value"],
+    &["overriding", "user", "value"],
+    &["set", "define"],
+    &["with", "time", "zone"],
+    &["without", "time", "zone"],
 ];
 
 /// Returns the dialect of the first distinctive token outside strings and comments, if any.
 pub(super) fn detect(script: &[u8]) -> Option<SqlDialect> {
     let mut lexer = Lexer::new(script, true);
-    let mut previous = Token::End;
+    let mut recent = [Token::End; 3];
     while !lexer.rest.is_empty() {
         lexer.skip_blanks().ok()?;
         if lexer.in_executable_comment || lexer.rest.starts_with(b"`") {
@@ -44,24 +65,17 @@ pub(super) fn detect(script: &[u8]) -> Option<SqlDialect> {
         if matches!(token, Token::Text { raw, .. } if raw.windows(2).any(|pair| pair == b"\\'")) {
             return None;
         }
-        let follows = |first: &str, second: &str| previous.is(first) && token.is(second);
-        if token.is_any(&MYSQL_WORDS)
-            || follows("names", "utf8")
-            || follows("insert", "ignore")
-            || follows("replace", "into")
-            || follows("duplicate", "key")
-        {
+        let [_, earlier, previous] = recent;
+        recent = [earlier, previous, token];
+        let ends = |phrase: &&[&str]| {
+            phrase.iter().rev().zip(recent.iter().rev()).all(|(word, token)| token.is(word))
+        };
+        if token.is_any(&MYSQL_WORDS) || MYSQL_PHRASES.iter().any(ends) {
             return Some(SqlDialect::MySql);
         }
-        if token.is_any(&STANDARD_WORDS)
-            || follows("from", "stdin")
-            || follows("on", "conflict")
-            || follows("content", "clob")
-            || follows("set", "define")
-        {
+        if token.is_any(&STANDARD_WORDS) || STANDARD_PHRASES.iter().any(ends) {
             return Some(SqlDialect::Standard);
         }
-        previous = token;
     }
     None
 }

@@ -28,6 +28,7 @@ pub(crate) mod merge;
 mod outline;
 pub mod padding;
 pub mod pitfall;
+mod profile_check;
 pub(crate) mod profiles;
 mod properties;
 pub(crate) mod readers;

@@ -36,6 +36,11 @@ impl ContentWarning {
     pub(crate) const fn is_over_limit(&self) -> bool {
         matches!(self.code, Pitfall::TooManyKeys)
     }
+
+    /// Returns whether `strict` rejects the content. Spring Boot 2 accepts the old key.
+    pub(crate) const fn fails_strict(&self) -> bool {
+        !matches!(self.code, Pitfall::OldProfileKey)
+    }
 }
 
 /// Returns a hash that stands for a key's path, so that deep nesting needs no long strings.

@@ -57,6 +57,16 @@ pub enum Pitfall {
          there, or indent this line"
     )]
     JoinedLine,
+    #[error(
+        "Spring Boot 3 does not start with spring.profiles as a key; from Spring Boot 2.4, write \
+         spring.config.activate.on-profile"
+    )]
+    OldProfileKey,
+    #[error(
+        "Spring Boot does not start with this profile expression; put parentheses where & and | \
+         meet, or add the missing profile name"
+    )]
+    ProfileExpression,
     #[error("Java cannot load this XML version; declare version 1.0")]
     Declaration,
     #[error("the declared encoding is wrong, because clients receive UTF-8; declare UTF-8")]

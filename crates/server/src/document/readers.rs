@@ -8,6 +8,7 @@ use super::findings::ContentWarning;
 use super::format::DocumentFormat::{self, Json, Properties, Toml, Xml, Yaml};
 use super::outline::{self, OutlineEntry};
 use super::pitfall::Pitfall;
+use super::profile_check::ConditionPath;
 use super::reading::ContentReading;
 use super::text::BOM;
 use super::tree::SourceTree;
@@ -73,6 +74,9 @@ fn read<'a>(
     let text = text.trim_start_matches(BOM);
     if let Some(at) = text.find(char::REPLACEMENT_CHARACTER) {
         reading.findings.add(at, Pitfall::GarbledText);
+    }
+    if format.has_spring_keys() && !reading.skips_checks {
+        reading.root = ConditionPath::Root;
     }
     match format {
         Yaml => yaml::read(text, reading),

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::error::UnreadableContent;
 use super::findings::{Findings, path_hash};
+use super::profile_check::ConditionPath;
 use super::tree::{NodeLayout, SourceNode, SourceTree};
 
 /// The place of a value.
@@ -17,6 +18,7 @@ struct ValueSlot {
     scope: usize,
     /// The offset of the value's key. A list item or a document has none.
     key_at: Option<usize>,
+    condition: ConditionPath,
 }
 
 struct OpenParent {
@@ -34,6 +36,8 @@ pub(super) struct ContentReading<'a> {
     pub(super) findings: Findings,
     /// Whether the caller needs neither the findings nor the comments.
     pub(super) skips_checks: bool,
+    /// The place of each document, if its profile condition is to be checked.
+    pub(super) root: ConditionPath,
     pub(super) tree: Option<SourceTree<'a>>,
     /// The paths of all scalar values, if the caller needs them.
     pub(super) paths: Option<HashSet<u64>>,
@@ -72,6 +76,8 @@ impl<'a> ContentReading<'a> {
         {
             self.findings.define(at, (slot.scope, slot.path));
         }
+        let at = layout.span.start;
+        slot.condition.check(&node, slot.key_at.unwrap_or(at), at, &mut self.findings);
         if let SourceNode::List(_) | SourceNode::Mapping(_) = node {
             let items = matches!(node, SourceNode::List(_)).then_some(0);
             self.parents.push(OpenParent { slot, items, pending: None });
@@ -82,22 +88,27 @@ impl<'a> ContentReading<'a> {
     }
 
     fn next_slot(&mut self, node: &SourceNode<'_>, at: usize) -> ValueSlot {
-        let own = ValueSlot { path: 0, scope: at, key_at: None };
-        let Some(OpenParent { slot, items, pending }) = self.parents.last_mut() else { return own };
+        let own = ValueSlot { path: 0, scope: at, key_at: None, condition: ConditionPath::Other };
+        let Some(OpenParent { slot, items, pending }) = self.parents.last_mut() else {
+            return ValueSlot { condition: self.root, ..own };
+        };
         if let Some(items) = items {
             *items += 1;
-            return ValueSlot { path: path_hash((slot.path, *items)), ..own };
+            let condition = slot.condition.item();
+            return ValueSlot { path: path_hash((slot.path, *items)), condition, ..own };
         }
         if let Some(value) = pending.take() {
             return value;
         }
-        let value = pending.insert(ValueSlot { path: slot.path, scope: !at, key_at: Some(at) });
+        let value =
+            pending.insert(ValueSlot { path: slot.path, scope: !at, key_at: Some(at), ..own });
         if let SourceNode::Scalar(name) = node
             && !name.is_merge_key()
             && !self.skips_checks
         {
             value.path = name.value.split('.').fold(slot.path, |path, it| path_hash((path, it)));
             value.scope = slot.scope;
+            value.condition = slot.condition.child(&name.value);
             // Within one mapping, a repeated key is a duplicate even if its values are mappings.
             self.findings.define(at, (slot.scope, slot.key_at, value.path));
         }

@@ -303,7 +303,8 @@ impl ValidationRules {
             return Ok(());
         }
         let warnings = readers::pitfalls(format, &String::from_utf8_lossy(content), memory);
-        warnings.into_iter().next().map_or(Ok(()), |first| Err(ContentViolation::Strict(first)))
+        let first = warnings.into_iter().find(ContentWarning::fails_strict);
+        first.map_or(Ok(()), |first| Err(ContentViolation::Strict(first)))
     }
 
     fn check_schemas(

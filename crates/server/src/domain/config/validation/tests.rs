@@ -296,6 +296,15 @@ fn json_hidden_in_yaml_is_rejected() {
 }
 
 #[test]
+fn strict_rules_reject_malformed_profile_expression_but_not_old_key() {
+    let check = |content: &str| check(r#"{"strict": true}"#, "a.yaml", "yaml", content);
+    let old = "---\nspring.profiles: prod\n".repeat(30);
+    assert!(check(&old).is_ok());
+    let reason = check(&format!("{old}---\nspring.config.activate.on-profile: a & b | c\n"));
+    assert!(reason.unwrap_err().contains("profile expression"));
+}
+
+#[test]
 fn strict_rules_check_only_syntax_by_extension() {
     let strict = r#"{"strict": true}"#;
     let well_formed = r#"{"wellFormed": ["yaml"]}"#;

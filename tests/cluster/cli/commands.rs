@@ -215,6 +215,13 @@ async fn apply_and_import_sync_a_directory() {
     cli.run("config import ~/copy --encoding gbk --overwrite").await;
     assert_eq!(cli.run("config get dev/orders/gbk.txt").await, "测");
     assert_eq!(cli.run("config get dev/orders/app.yaml").await, "name: 书\n", "it is UTF-8");
+    cli.write_file("copy/dev/orders/menu.txt", "café".as_bytes());
+    let import = "config import ~/copy --encoding gbk --overwrite";
+    let error = cli.run_with(import, &[], "").await.expect_failure();
+    assert!(error.contains("menu.txt") && error.contains("byte order mark"), "{error}");
+    cli.write_file("copy/dev/orders/menu.txt", "\u{feff}café".as_bytes());
+    cli.run(import).await;
+    assert_eq!(cli.run("config get dev/orders/menu.txt").await, "café");
 
     cli.write_file("wrong/dev/orders/a b.txt", b"1");
     let error = cli.run_with("apply -f ~/wrong", &[], "").await.expect_failure();

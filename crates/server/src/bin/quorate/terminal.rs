@@ -6,6 +6,7 @@
 //! - [`prompt`], [`password`], [`text_file`]: prompts, passwords, text files and standard input.
 
 pub(crate) mod destination;
+mod encoding_evidence;
 pub(crate) mod exit_code;
 pub(crate) mod output;
 pub(crate) mod password;

@@ -9,6 +9,7 @@ use encoding_rs::{Encoding, UTF_8};
 use quorate::codec::text_encoding::{self, Nul, decode_unicode};
 use quorate_core::content::MAX_CONTENT_UNITS;
 
+use super::encoding_evidence::{self, EncodingEvidence};
 use super::output::print_error;
 
 /// Maximum size of a file that can still decode to valid content. The content limit is in UTF-16
@@ -137,17 +138,30 @@ fn parse_encoding(name: &str) -> Result<&'static Encoding> {
     })
 }
 
-/// Decodes a file of a directory that may mix UTF-8 files with files in `encoding`.
-pub(crate) fn decode_one_of_many(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
-    decode(bytes, encoding.filter(|_| !std::str::from_utf8(bytes).is_ok_and(is_likely_utf8)))
-}
-
-/// Returns true if text that decodes as UTF-8 was probably written as UTF-8. About one in six GBK
-/// characters is also a valid two-byte UTF-8 sequence, but GBK text rarely decodes to four such
-/// characters or to a three-byte sequence.
-fn is_likely_utf8(text: &str) -> bool {
-    let others = text.chars().filter(|character| !character.is_ascii());
-    others.clone().count() > 3 || others.clone().any(|character| character.len_utf8() > 2)
+/// Decodes a file of a directory that may mix UTF-8 files with files in the encoding `name`.
+///
+/// # Errors
+/// The file is valid in neither encoding, or is valid in both and could be meant as either.
+pub(crate) fn decode_one_of_many(bytes: &[u8], name: Option<&str>) -> Result<String> {
+    let Some(label) = name else { return decode(bytes, None) };
+    let encoding = parse_encoding(label)?;
+    let (unicode, other) = match (decode(bytes, None), decode(bytes, name)) {
+        (Ok(unicode), Ok(other)) if unicode != other => (unicode, other),
+        (Ok(text), _) | (_, Ok(text)) => return Ok(text),
+        (Err(_), Err(error)) => return Err(error),
+    };
+    match encoding_evidence::weigh(&unicode, encoding) {
+        EncodingEvidence::Utf8 => Ok(unicode),
+        EncodingEvidence::Other => Ok(other),
+        EncodingEvidence::Unclear => {
+            let line = 1 + unicode.lines().take_while(|it| it.is_ascii()).count();
+            bail!(
+                "line {line} is valid as both UTF-8 and {}, with different text: save the file as \
+                 UTF-8 with a byte order mark",
+                encoding.name()
+            )
+        }
+    }
 }
 
 /// Converts the line endings of `text` to LF, or to CRLF if the stored content, `current`, uses
@@ -204,8 +218,24 @@ mod tests {
             (b"\xff\xfe\x4b\x6d", "测"),
             // This GBK text is also valid UTF-8.
             (b"os=64\xce\xbbLinux", "os=64位Linux"),
+            (b"# \xcf\xb5\xcd\xb3", "# 系统"),
+            (b"# \xd0\xa1\xca\xb1", "# 小时"),
         ] {
             assert_eq!(decode_one_of_many(bytes, Some("gbk")).unwrap(), expected);
+        }
+        assert_eq!(decode_one_of_many("café".as_bytes(), Some("latin1")).unwrap(), "café");
+        assert_eq!(decode_one_of_many(b"a\0", Some("utf-16le")).unwrap(), "a");
+    }
+
+    #[test]
+    fn file_that_could_be_in_either_encoding_is_rejected() {
+        let unicode = ["café", "cafe\u{301}", "é é é é", "20°C", "10μs", "да"].map(str::as_bytes);
+        // 目录 and 系统状态 in GBK.
+        let gbk = [&b"\xc4\xbf\xc2\xbc"[..], b"\xcf\xb5\xcd\xb3\xd7\xb4\xcc\xac"];
+        for text in unicode.into_iter().chain(gbk) {
+            let bytes = [&b"a\n"[..], text].concat();
+            let error = decode_one_of_many(&bytes, Some("gbk")).unwrap_err().to_string();
+            assert!(error.starts_with("line 2 is valid as both UTF-8 and GBK"), "{error}");
         }
     }
 

@@ -16,4 +16,5 @@ mod requests;
 mod responses;
 mod reused_names;
 mod strict_validation;
+mod weekly_freeze;
 mod withdrawn_access;

@@ -18,6 +18,7 @@ use crate::harness::{
     Client, Cluster, Key, ListenEntry, Options, QUORATE, READY_TIMEOUT, ReadConsistency,
     clear_quorate_env, wait_until, wait_until_eq, within,
 };
+use crate::raft::upgrade::fixture::wait_for_floor;
 
 /// The node that CLI commands contact by default.
 const SERVER: &str = "server";
@@ -175,7 +176,11 @@ impl Replay {
             cluster.node(0).wait_responding().await;
         } else {
             cluster.wait_ready().await;
-            cluster.wait_for_feature_level().await;
+            if self.binaries.server == QUORATE {
+                cluster.wait_for_feature_level().await;
+            } else {
+                wait_for_floor(&cluster, &[0]).await;
+            }
         }
         self.add_cluster(name, cluster);
     }

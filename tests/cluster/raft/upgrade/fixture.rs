@@ -126,7 +126,7 @@ pub(crate) async fn prepare_stopped_cluster(name: &str, options: &Options) -> Cl
 }
 
 /// Waits until each of these nodes has reached the lowest feature level that this build supports.
-pub(super) async fn wait_for_floor(cluster: &Cluster, nodes: &[usize]) {
+pub(crate) async fn wait_for_floor(cluster: &Cluster, nodes: &[usize]) {
     for &at in nodes {
         wait_until(&format!("the floor level on node {at}"), READY_TIMEOUT, async || {
             (feature_level(cluster, at).await >= u64::from(FLOOR_LEVEL)).then_some(())

@@ -3,7 +3,8 @@
 //! Three releases have fixtures of a whole cluster, which was stopped and is upgraded at once. The
 //! other fixtures are single nodes, which two empty nodes join.
 
-use super::PUBLISH_WITH_NOTE;
+use quorate_raft::membership::FLOOR_LEVEL;
+
 use super::fixture::{
     Fixture, backups, cluster_options, data_directories, encrypted, grow_to_three_nodes, install,
     key_file, prepare_stopped_cluster, wait_for_floor, wait_for_three_voters,
@@ -11,6 +12,7 @@ use super::fixture::{
 use super::fixture_data::{
     assert_anonymous_access, assert_expiring_data, assert_lasting_data, json, run_as_operator,
 };
+use super::{PUBLISH_WITH_NOTE, feature_level};
 use crate::harness::{Cluster, Key};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -76,6 +78,11 @@ async fn upgrade_together(name: &str, level: u32, flags: &[&str]) {
     cluster.wait_ready().await;
     assert_upgraded(&cluster, &ALL, level).await;
     assert_last_write(&cluster, &ALL).await;
+    if flags.contains(&HOLD) {
+        assert_eq!(feature_level(&cluster, 0).await, u64::from(FLOOR_LEVEL));
+    } else {
+        cluster.wait_for_feature_level().await;
+    }
     assert_survives_restart(&mut cluster, level).await;
     assert_last_write(&cluster, &ALL).await;
 }
@@ -88,10 +95,13 @@ async fn upgrade_without_one_member(name: &str, level: u32, down: usize) {
     cluster.wait_ready().await;
     assert_upgraded(&cluster, &running, level).await;
     assert_last_write(&cluster, &running).await;
+    // The missing member may not support a level above the floor.
+    assert_eq!(feature_level(&cluster, running[0]).await, u64::from(FLOOR_LEVEL));
 
     cluster.node(down).start();
     cluster.wait_ready().await;
     wait_for_floor(&cluster, &[down]).await;
+    cluster.wait_for_feature_level().await;
     assert_writes_work(&cluster, &[down], level).await;
     assert_lasting_data(&cluster.nodes()[down], level).await;
     assert_survives_restart(&mut cluster, level).await;

@@ -12,6 +12,7 @@ mod invalid_policies;
 mod lagging_follower;
 mod masked_addresses;
 pub(crate) mod one_path;
+mod plan;
 mod requests;
 mod responses;
 mod reused_names;

@@ -6,6 +6,7 @@ mod guesses;
 mod health_checks;
 mod key_names;
 mod keys;
+mod mistakes;
 mod notes;
 mod rollback;
 mod spellings;

@@ -1,0 +1,107 @@
+//! The mistakes in a plan that stop the CLI, and the similar changes that must not.
+
+use super::Cli;
+use crate::harness::{Cluster, Options};
+
+async fn start() -> (Cluster, Cli) {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&cluster);
+    (cluster, cli)
+}
+
+#[tokio::test]
+async fn apply_names_every_file_with_a_mistake_and_writes_nothing() {
+    let (_cluster, cli) = start().await;
+    cli.save("tree/public/G/app.yaml", "a: 1\n");
+    cli.ok("apply -f ~/tree").await;
+    let files = [
+        ("app.yaml", "a: [1\n", "invalid yaml"),
+        ("b.properties", "<<<<<<< HEAD\nb=1\n=======\nb=2\n>>>>>>> main\n", "conflict markers"),
+        (
+            "c.yaml",
+            "version https://git-lfs.github.com/spec/v1\noid sha256:4d\nsize 9\n",
+            "Git LFS",
+        ),
+        ("d.txt", "token <quorate:masked>\n", "hidden secret"),
+        ("e.yaml", "../../shared/e.yaml", "symbolic link"),
+    ];
+    for (name, content, _) in files {
+        cli.save(&format!("tree/public/G/{name}"), content);
+    }
+    cli.save("tree/public/G/fine.yaml", "f: 1\n");
+    for line in ["apply -f ~/tree", "apply -f ~/tree --dry-run", "config import ~/tree --overwrite"]
+    {
+        let output = cli.run(line, "").await;
+        assert_eq!(output.code, Some(1), "{output:#?}");
+        let text = output.stdout + &output.stderr;
+        for (name, _, cause) in files {
+            let is_named =
+                |it: &str| it.contains(name) && it.contains(cause) && it.contains("--force");
+            assert!(text.lines().any(is_named), "{line}: {name}: {text}");
+        }
+    }
+    assert_eq!(cli.json("config list").await.as_array().unwrap().len(), 1);
+    assert_eq!(cli.ok("config get G/app.yaml").await, "a: 1\n");
+
+    cli.ok("apply -f ~/tree --force").await;
+    assert_eq!(cli.ok("config get G/app.yaml").await, "a: [1\n");
+    assert_eq!(cli.ok("apply -f ~/tree").await, "no changes\n");
+    // Neither a change of the metadata nor an undo brings in the mistake.
+    cli.publish("G/b.properties --description merged", files[1].1).await;
+    cli.publish("G/app.yaml", "a: 2\n").await;
+    cli.ok("config revert G/app.yaml").await;
+    assert_eq!(cli.ok("config get G/app.yaml").await, "a: [1\n");
+}
+
+#[tokio::test]
+async fn content_that_never_parsed_applies_and_accepts_edits() {
+    let (_cluster, cli) = start().await;
+    for version in 1..=2 {
+        cli.save("tree/public/G/app.yaml", &format!("name: @project.name@\nv: {version}\n"));
+        cli.save("tree/public/G/rules.json", &format!("// limits\n{{\"v\": {version},}}\n"));
+        cli.save("tree/public/G/banner.txt", &format!("Welcome\n=======\nv{version}\n"));
+        let output = cli.run("apply -f ~/tree", "").await;
+        Cli::check(&output, 0, "warning: invalid yaml in public/G/app.yaml: line 1");
+        assert!(output.stdout.contains("made 3 changes"), "{output:#?}");
+    }
+    cli.publish("valid.yaml", "a: 1\n").await;
+    cli.publish("valid.yaml --type text", "a: {{ template }\n").await;
+}
+
+#[tokio::test]
+async fn name_that_means_another_namespace_is_refused_while_its_place_is_empty() {
+    let (_cluster, cli) = start().await;
+    cli.ok("namespace create prod --name Production").await;
+    cli.save("db.yaml", "a: 1\n");
+    cli.save("tree/Production/G/db.yaml", "a: 1\n");
+    for (line, advice) in [
+        ("config publish prod/db.yaml ~/db.yaml", "use the name prod/DEFAULT_GROUP/db.yaml"),
+        ("config edit prod/db.yaml --yes", "use the name prod/DEFAULT_GROUP/db.yaml"),
+        ("config publish -f ~/db.yaml -n Production", r#"display name: use the ID "prod""#),
+        ("config publish -f ~/db.yaml -n PROD", r#"case-sensitive: use the ID "prod""#),
+        ("apply -f ~/tree", r#"display name: use the ID "prod""#),
+    ] {
+        let output = cli.run(line, "").await;
+        Cli::check(&output, 1, advice);
+        assert!(!output.stderr.contains("warning"), "{output:#?}");
+    }
+    assert_eq!(cli.json("config list").await.as_array().unwrap().len(), 0);
+
+    // A full name or -g states the group. Once the place has a config, every spelling works.
+    for name in ["a.yaml -g prod -n other", "public/prod/a.yaml", "prod/b.yaml", "team/a.yaml"] {
+        cli.publish(name, "a: 1\n").await;
+    }
+    cli.publish("a.yaml -n Production --force", "a: 1\n").await;
+    cli.publish("b.yaml -n Production", "a: 1\n").await;
+}
+
+#[tokio::test]
+async fn rules_that_match_configs_of_the_same_apply_get_no_warning() {
+    let (_cluster, cli) = start().await;
+    cli.save("tree/public/G/app.yaml", "a: 1\n");
+    let rules = r#"{"schemas": [{"dataId": "app.yaml", "schema": {}}, {"dataId": "ap.yml", "schema": {}}]}"#;
+    cli.save("tree/public/QUORATE/validation.json", rules);
+    let output = cli.run("apply -f ~/tree", "").await;
+    Cli::check(&output, 0, "schemas[1]");
+    assert!(!output.stderr.contains("schemas[0]"), "{output:#?}");
+}

@@ -9,6 +9,7 @@ mod replace;
 mod review;
 mod terminal;
 mod validation_errors;
+mod without_rules;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_core::content::Md5;

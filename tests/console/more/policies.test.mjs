@@ -217,6 +217,31 @@ test("a freeze shows a banner and blocks publishing, except in an audited emerge
   await close();
 });
 
+test("unfreezing ends only the current period of a weekly freeze, with the policy's approvals", async () => {
+  const day = (offset) => new Date(Date.now() + offset * 86_400_000).toUTCString().slice(0, 3);
+  const freeze = { weekly: `${day(-1)} 00:00-${day(2)} 00:00`, utcOffset: "+00:00" };
+  await prepare("weekly");
+  await prepare("reviewed-weekly", [{ approvals: 1, freeze: true }]);
+  for (const namespace of ["weekly", "reviewed-weekly"])
+    await postJson(server, "/quorate/v1/freezes", { namespace, ...freeze });
+  const { page, close } = await world.enter(appUrl("weekly"), AXE);
+  await page.getByRole("link", { name: "View policy" }).click();
+  await button(page, "Unfreeze").click();
+  await assertAccessible(page);
+  await submit(dialog(page, "Unfreeze"), "Unfreeze");
+  await page.getByText("was ended early. Later weeks stay frozen.").waitFor();
+  await page.getByRole("region", { name: "Freezes" }).getByText("Every week").waitFor();
+  assert.equal(await button(page, "Unfreeze").count(), 0);
+  await server.publish("app.yaml", "pool: 2\n", { namespaceId: "weekly" });
+
+  await page.goto(appUrl("reviewed-weekly"));
+  await page.getByRole("link", { name: "View policy" }).click();
+  await button(page, "Unfreeze").click();
+  await submit(dialog(page, "Unfreeze"), "Request approval");
+  await page.getByText("This rollout ends the current period of a weekly freeze.").waitFor();
+  await close();
+});
+
 test("the policy editor names an invalid field, and weakening the policy needs approval", async () => {
   await prepare("edited");
   const { page, close } = await world.enter("/console/namespaces", AXE);

@@ -71,6 +71,7 @@ export const ACTIONS = [
   "namespace update",
   "namespace delete",
   "policy freeze",
+  "policy unfreeze",
   "rollout create",
   "rollout approve",
   "rollout reject",

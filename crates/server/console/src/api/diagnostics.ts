@@ -48,6 +48,7 @@ const WARNINGS: readonly MessagePattern[] = [
   { key: "warningStarts", pattern: /^after .* rollout (?<id>\d+) no longer needs approval, and can start at once$/ },
   { key: "warningNoApproval", pattern: /^after .* rollout (?<id>\d+) no longer needs approval$/ },
   { key: "warningFewerApprovals", pattern: /^after .* rollout (?<id>\d+) needs (?<n>\d+) \w+ instead of \d+$/ },
+  { key: "warningEndsPeriod", pattern: /^this rollout ends the period of a weekly freeze/ },
   { key: "affectedHidden", pattern: /^this policy change affects (?<n>\d+) rollouts? that you cannot see$/ },
 ];
 

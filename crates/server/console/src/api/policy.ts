@@ -68,3 +68,9 @@ export function parsePolicy(content: string): PolicyDocument | undefined {
 export async function addFreeze(namespace: string, window: FreezeWindow): Promise<void> {
   await requestJson("POST", "/quorate/v1/freezes", { json: { namespace, ...window } });
 }
+
+/** Ends the freezes in effect. Returns the ID of the rollout that does so, if the policy requires approval. */
+export async function endFreezes(namespace: string, note: string): Promise<number | null> {
+  const json = { namespace, note: note.trim() || undefined };
+  return (await requestJson("POST", "/quorate/v1/freezes/end", { json })).rollout;
+}

@@ -64,6 +64,7 @@ const CHINESE = new Map([
   ["namespace update", "更新命名空间"],
   ["namespace delete", "删除命名空间"],
   ["policy freeze", "封网"],
+  ["policy unfreeze", "解除封网"],
   ["rollout create", "创建发布单"],
   ["rollout approve", "批准发布单"],
   ["rollout reject", "驳回发布单"],

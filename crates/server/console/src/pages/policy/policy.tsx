@@ -14,7 +14,7 @@ import { Page } from "../../components/page.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { WriteButton } from "../../components/write_controls.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
-import { t } from "../../i18n.ts";
+import { formatDateTime, t } from "../../i18n.ts";
 import { useCan } from "../../permissions.ts";
 import { href, namespace } from "../../router.ts";
 import { ChangeBanners, useChangeControl } from "../config/change_banners.tsx";
@@ -23,7 +23,7 @@ import { useConfigEvents, viewConfig } from "../config/live_config.ts";
 import { freezeTitle } from "../config/publish_options.tsx";
 import { CheckResult } from "./check_result.tsx";
 import { PolicyEditor } from "./editor.tsx";
-import { FreezeDialog } from "./freeze.tsx";
+import { FreezeDialog, UnfreezeDialog } from "./freeze.tsx";
 import { FreezesCard, RulesCard, StrategiesCard } from "./tables.tsx";
 
 /** A freeze begins and ends without a change event. */
@@ -56,6 +56,9 @@ function Summary({ status, config, isReadable }: LoadedPolicy): JSX.Element {
           {status.freeze.reason}
         </Alert>
       )}
+      {status.endedPeriods?.map(({ from, until }) => (
+        <Alert key={`${from}-${until}`}>{t("freezePeriodEnded", { time: formatDateTime(until) })}</Alert>
+      ))}
       {!status.exists && <EmptyState icon="audit" title={t("noPolicy")} text={t("noPolicyText")} />}
       {!isReadable && (
         <Alert tone="neutral">
@@ -82,7 +85,7 @@ export function PolicyPage(): JSX.Element {
   usePolling(POLL_INTERVAL_MS, query);
   const control = useChangeControl(key).data;
   const mayEdit = useCan(key)("a");
-  const [mode, setMode] = useState<"edit" | "freeze" | undefined>(undefined);
+  const [mode, setMode] = useState<"edit" | "freeze" | "unfreeze" | undefined>(undefined);
   const close = () => {
     setMode(undefined);
     query.refetch();
@@ -97,6 +100,9 @@ export function PolicyPage(): JSX.Element {
         </a>
       )}
       {mayEdit && <WriteButton label={t("freezeAction")} icon="lock" onClick={() => setMode("freeze")} />}
+      {mayEdit && data.status.freeze !== null && (
+        <WriteButton label={t("unfreeze")} onClick={() => setMode("unfreeze")} />
+      )}
       {mayEdit && data.isReadable && (
         <WriteButton
           label={t(data.status.exists ? "policyEdit" : "policyCreate")}
@@ -116,6 +122,7 @@ export function PolicyPage(): JSX.Element {
       {control && <ChangeBanners configKey={key} control={control} />}
       <LoadState query={query}>{(loaded) => <Summary {...loaded} />}</LoadState>
       {mode === "freeze" && <FreezeDialog namespace={id} onClose={close} />}
+      {mode === "unfreeze" && data && <UnfreezeDialog status={data.status} onClose={close} />}
     </Page>
   );
 }

@@ -12,6 +12,7 @@ import { displayName } from "../../display_name.ts";
 import { usePolling, useQuery, useServerEvents } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { href } from "../../router.ts";
+import { ServerWarnings } from "../config/findings.tsx";
 import { ReachNotes } from "../config/reach_notes.tsx";
 import { Recovery } from "../config/redelivery.tsx";
 import { RolloutActions } from "./actions.tsx";
@@ -45,6 +46,7 @@ function Details({ rollout }: { rollout: Rollout }): JSX.Element {
   return (
     <>
       <RolloutStatus rollout={rollout} />
+      <ServerWarnings warnings={rollout.warnings} />
       {rolledBackBefore !== undefined && isOpen(rollout) && (
         <Alert tone="warn">
           <a class="link" href={rolloutHref({ ...rollout, id: rolledBackBefore })}>

@@ -115,7 +115,8 @@ class Document:
             for name in sent - {it["name"] for it in parameters} - NACOS_PARAMETERS:
                 yield f"accepted the undocumented parameter {name}"
         body = operation.get("requestBody")
-        if body and exchange.request is not None and (body["required"] or exchange.request not in ("", "null")):
+        is_json = body and "application/json" in body["content"]
+        if is_json and exchange.request is not None and (body["required"] or exchange.request not in ("", "null")):
             yield from (f"accepted the body {it}" for it in self.body_errors(body["content"], exchange.request))
 
 

@@ -6,8 +6,10 @@
 //!
 //! [`nacos`] has the handlers of the Nacos API, [`native`] those of `/quorate/v1`, [`console`] serves
 //! the web console, and [`health`] the probes and metrics. They share [`request`] and [`response`].
+//! [`archive_import`] has the steps of a ZIP import in both APIs.
 //! [`mcp_registry`] is a separate server on its own port.
 
+mod archive_import;
 mod connection;
 mod console;
 mod health;

@@ -4,9 +4,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use quorate_core::command::{ChangeItem, Command, Presence};
+use quorate_core::command::{ChangeItem, Command, ExpectedRevision, Presence, Transaction};
+use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::policy::is_policy_key;
+use quorate_core::store::State;
 use quorate_raft::error::ReadError;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -70,7 +73,7 @@ impl BulkError {
 
 impl BulkOutcome {
     /// Drops the items that the conflict policy skips, records their keys in this outcome, and
-    /// returns the remaining items.
+    /// returns the remaining items in the order of writing.
     fn apply_policy(
         &mut self,
         policy: ConflictPolicy,
@@ -91,15 +94,17 @@ impl BulkOutcome {
                 self.skipped.extend(remaining.iter().map(|item| item.key().clone()));
             }
         }
+        // Write a namespace's policy last, so that it does not block the later batches.
+        items.make_contiguous().sort_by_key(|item| is_policy_key(item.key()));
         items
     }
 }
 
 /// Returns the number of leading items that fit in one batch. A batch never has a key twice.
-fn next_batch_len(items: &VecDeque<ChangeItem>) -> usize {
+fn next_batch_len<'a>(items: impl IntoIterator<Item = &'a ChangeItem>) -> usize {
     let mut keys = BTreeSet::new();
     let mut bytes = 0;
-    for item in items.iter().take(MAX_PARTS) {
+    for item in items.into_iter().take(MAX_PARTS) {
         if let ChangeItem::Publish(publish) = item {
             bytes += publish.content.len();
         }
@@ -108,6 +113,110 @@ fn next_batch_len(items: &VecDeque<ChangeItem>) -> usize {
         }
     }
     keys.len()
+}
+
+/// Makes the checks that precede the first write.
+async fn check(
+    node: &Node,
+    items: &[ChangeItem],
+    next: impl Fn() -> Option<Instant>,
+) -> Result<(), OperationError> {
+    atomic_changes::check(node, items).await?;
+    let deadline = || next().ok_or(OperationError::Read(ReadError::Stopped));
+    registry_check::check_server_names(node, items, deadline()?).await?;
+    check_changes(node, items, deadline()?).await
+}
+
+/// The items that a conflict policy leaves to write, and the versions that they replace.
+pub(crate) struct BulkSelection {
+    items: Vec<ChangeItem>,
+    /// One entry per item.
+    expected: Vec<ExpectedRevision>,
+}
+
+impl BulkSelection {
+    /// Applies the conflict policy to `state`. The outcome is that of a successful write.
+    pub(crate) fn new(
+        state: &State,
+        policy: ConflictPolicy,
+        items: Allowed<Write, Vec<ChangeItem>>,
+    ) -> (Self, BulkOutcome) {
+        let mut outcome = BulkOutcome::default();
+        let exists = |key: &GroupKey| state.config(key).is_some();
+        let items = Vec::from(outcome.apply_policy(policy, items.into_key().into(), exists));
+        let version = |item: &ChangeItem| ExpectedRevision {
+            key: item.key().clone(),
+            revision: state.config(item.key()).map(ConfigEntry::modify_revision),
+        };
+        let expected = items.iter().map(version).collect();
+        outcome.done = items.len();
+        (Self { items, expected }, outcome)
+    }
+
+    pub(crate) fn items(&self) -> &[ChangeItem] {
+        &self.items
+    }
+
+    /// Returns a digest of the selected keys and their revisions. It does not depend on any content.
+    pub(crate) fn fingerprint(&self) -> String {
+        let line = |it: &ExpectedRevision| {
+            format!("{} {}\n", it.key.as_str(), it.revision.map_or(0, |revision| revision.0))
+        };
+        let lines: String = self.expected.iter().map(line).collect();
+        Md5::compute(lines.as_bytes()).to_string()
+    }
+
+    /// Returns the atomic changes that [`Self::write`] makes.
+    pub(crate) fn batches(&self) -> Vec<Transaction> {
+        let mut batches = Vec::new();
+        let mut items = self.items.iter();
+        let mut expected = self.expected.iter();
+        while let count @ 1.. = next_batch_len(items.as_slice()) {
+            batches.push(Transaction {
+                changes: items.by_ref().take(count).cloned().collect(),
+                expected: expected.by_ref().take(count).cloned().collect(),
+                ..Transaction::default()
+            });
+        }
+        batches
+    }
+
+    /// Makes the checks of [`Self::write`] that cover all batches.
+    ///
+    /// # Errors
+    /// The failure, with the position of its item.
+    pub(crate) async fn check(
+        &self,
+        node: &Node,
+        next: impl Fn() -> Option<Instant>,
+    ) -> Result<(), OperationError> {
+        check(node, &self.items, next).await
+    }
+
+    /// Writes the items, unless a config has another version than the selection saw. `next` is as
+    /// in [`change_all`].
+    ///
+    /// # Errors
+    /// As [`change_all`].
+    pub(crate) async fn write(
+        &self,
+        node: &Node,
+        next: impl Fn() -> Option<Instant>,
+    ) -> Result<(), BulkError> {
+        let mut done = 0;
+        self.check(node, &next).await.map_err(|failure| BulkError { failure, done })?;
+        for batch in self.batches() {
+            let Some(deadline) = next() else {
+                return Err(BulkError { failure: OperationError::Read(ReadError::Stopped), done });
+            };
+            let count = batch.changes.len();
+            let command = Command::Transaction(Box::new(batch));
+            let written = propose_config_write(node, Subject::Changes(count), command, deadline);
+            written.await.map_err(|failure| BulkError { failure, done })?;
+            done += count;
+        }
+        Ok(())
+    }
 }
 
 /// Applies all items. `next` returns the deadline for each batch, or `None` if the node is
@@ -124,16 +233,8 @@ pub(crate) async fn change_all(
     let exists = |key: &GroupKey| node.store().config(key).0.is_some();
     let mut outcome = BulkOutcome::default();
     let mut items = outcome.apply_policy(policy, items.into_key().into(), exists);
-    // Write a namespace's policy last, so that it does not block the later batches.
-    items.make_contiguous().sort_by_key(|item| is_policy_key(item.key()));
-    let checked = async {
-        let items = items.make_contiguous();
-        atomic_changes::check(node, items).await?;
-        let deadline = || next().ok_or(OperationError::Read(ReadError::Stopped));
-        registry_check::check_server_names(node, items, deadline()?).await?;
-        check_changes(node, items, deadline()?).await
-    };
-    checked.await.map_err(|failure| BulkError { failure, done: 0 })?;
+    let checked = check(node, items.make_contiguous(), &next).await;
+    checked.map_err(|failure| BulkError { failure, done: 0 })?;
     loop {
         let count = next_batch_len(&items);
         if count == 0 {

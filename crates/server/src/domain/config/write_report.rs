@@ -5,6 +5,7 @@ use quorate_core::model::config::ConfigEntry;
 use quorate_raft::node::Node;
 
 use super::omissions::{self, Omission, OmissionReason, STAYS_ACTIVE};
+use super::request::PublishRequest;
 use super::search::SearchHit;
 use crate::auth::{Action, Caller};
 use crate::domain::config::registry_gaps::{self, ResultingConfig, ServiceEndpoints};
@@ -25,6 +26,25 @@ pub(crate) fn select_copies(node: &Node, found: &mut Vec<SearchHit>, verb: &str)
         exclusion.is_none()
     });
     all
+}
+
+/// Removes the requests for configs that an import or a clone must not write. Returns their keys,
+/// and adds the reasons to `omissions`.
+pub(crate) fn select_writes(
+    copies: &mut Vec<PublishRequest>,
+    omissions: &mut Vec<Omission>,
+) -> Vec<GroupKey> {
+    let mut excluded = Vec::new();
+    copies.retain(|copy| {
+        let name = copy.key.parts();
+        let Some(reason) = ConfigKind::by_name(name).exclusion(BulkOperation::Copy) else {
+            return true;
+        };
+        omissions.push(Omission::skipped(name, "written", reason));
+        excluded.push(GroupKey::clone(&copy.key));
+        false
+    });
+    excluded
 }
 
 /// Returns the reason why writing a server document does not give the server its endpoints.

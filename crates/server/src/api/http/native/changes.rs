@@ -2,10 +2,12 @@
 //!
 //! - [`part`]: one publish or removal of a request.
 //! - [`rollback`], [`restore`]: changes that bring back earlier versions.
+//! - [`import`]: the changes in a ZIP archive.
 //! - [`plan`]: the response to a dry run with `plan=true`.
 //! - [`write`]: the last step of all three routes. [`errors`]: their failures.
 
 pub(crate) mod errors;
+pub(crate) mod import;
 pub(super) mod part;
 pub(crate) mod plan;
 pub(crate) mod restore;

@@ -101,6 +101,7 @@ impl NativeRoute {
             BodyMode::Ignored => BufferedBody::default(),
             BodyMode::Bytes => body::read(&request.app, body, request.path()).await?,
             BodyMode::Json => body::read_json(&request.app, body, request.path()).await?,
+            BodyMode::Archive => body::read_import(&request.app, body, request.path()).await?,
         };
         request.set_body(buffered);
         if let Some(check) = self.options.check_after_body {

@@ -9,7 +9,7 @@ use super::route::{
 use crate::api::http::native::access::local_only::require_permitted_or_local;
 use crate::api::http::native::access::{self, audit, me, oidc_login, session};
 use crate::api::http::native::ai::{agent_endpoints, mcp};
-use crate::api::http::native::changes::{self, restore, rollback};
+use crate::api::http::native::changes::{self, import, restore, rollback};
 use crate::api::http::native::clients::{self, reach, usage};
 use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
@@ -95,6 +95,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     PUT Root "/quorate/v1/gray/release" Native call!(gray_changes::start, SYNCED_COMMAND), WRITE;
     DELETE Root "/quorate/v1/gray/release" Native call!(gray_changes::stop, SYNCED_COMMAND), WRITE;
     GET Root "/quorate/v1/history" Native call!(history::list, QUERY), MASKED_LIST;
+    POST Root "/quorate/v1/import" Native call!(import::apply, IMPORT), WRITE;
+    POST Root "/quorate/v1/import/plan" Native call!(import::plan, IMPORT_PLAN), WRITE;
     GET Root "/quorate/v1/listeners" Native call!(listeners::at_address, QUERY), LIST;
     GET Root "/quorate/v1/locks" Native call!(held::list, QUERY), LIST;
     POST Root "/quorate/v1/locks/acquire" Native call!(locks::acquire, COMMAND), WRITE;
@@ -208,6 +210,11 @@ const CHANGE: RouteOptions =
     RouteOptions { check_before_body: Some(changes::check_query), ..COMMAND };
 
 const PLANNED_CHANGE: RouteOptions = RouteOptions { has_plan: true, ..CHANGE };
+
+/// An import of a ZIP archive.
+const IMPORT: RouteOptions = RouteOptions { body: BodyMode::Archive, ..CHANGE };
+
+const IMPORT_PLAN: RouteOptions = RouteOptions { body: BodyMode::Archive, ..COMMAND };
 
 /// A write of a rollout. Its handler names the audit subject, because the body can hold content.
 const ROLLOUT_WRITE: RouteOptions = RouteOptions { auditing: Auditing::Always, ..COMMAND };

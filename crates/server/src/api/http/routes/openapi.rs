@@ -13,7 +13,7 @@ use serde_json::{Serializer, Value, json};
 
 use super::handler_id::HandlerId;
 use super::{RouteSpec, native};
-use crate::api::http::native::openapi::operation::{JSON_MEDIA, OperationSpec};
+use crate::api::http::native::openapi::operation::{BodySpec, OperationSpec};
 use crate::api::http::native::openapi::parameter::Param;
 use crate::api::http::native::openapi::schemas::SchemaSet;
 use crate::api::http::native::pipeline::options::RouteOptions;
@@ -119,10 +119,10 @@ fn render_operation(route: &DescribedRoute, components: &mut Components) -> Valu
         };
         rendered["parameters"] = operation.parameters.iter().map(render).collect();
     }
-    if let Some(request) = operation.request {
+    if let Some(BodySpec { media_type, schema }) = operation.request {
         rendered["requestBody"] = json!({
             "required": !operation.is_request_optional,
-            "content": {JSON_MEDIA: {"schema": components.schemas.request(request)}},
+            "content": {media_type: {"schema": components.schemas.request(schema)}},
         });
     }
     rendered["responses"] = responses::render(route, components);

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::super::envelope::{ApiError, ApiVersion, ResultCode, rest, result};
 use super::AdminRequest;
 use super::scan::{namespace_scope, scan};
+use crate::api::http::archive_import;
 use crate::api::http::response::audit_subject::{AuditSubject, FailedMarker, list_configs};
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{self, PLAIN_JSON, Response};
@@ -27,10 +28,8 @@ use crate::domain::config::{
     PublishRequest, check_fields, clone_metadata, into_change_items, write_report,
 };
 use crate::domain::namespace;
-use crate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::memory_budget::BudgetPermit;
-use crate::platform::request_tenant;
 
 /// The result code and message of a clone or import, in v1 and v3. The HTTP status is always 200.
 #[derive(Debug, Clone, Copy)]
@@ -146,18 +145,12 @@ pub(super) async fn change_all(
     permit: BudgetPermit,
 ) -> Result<Result<BulkOutcome, BulkError>, ApiError> {
     let app = request.app.clone();
-    let changing = request.app.detached_writes.spawn(request_tenant::in_task(async move {
-        let next = || (!app.detached_writes.is_closed()).then(|| app.deadline());
-        let changed = bulk::change_all(&app.node, policy, items, next).await;
-        drop(permit);
-        changed
-    }));
-    let stopped = |_| {
-        let text =
-            "internal error: the bulk change was interrupted and may be partly applied".to_owned();
-        ApiError::Status(StatusCode::INTERNAL_SERVER_ERROR, ResultCode::SERVER, text)
+    let change = async move {
+        bulk::change_all(&app.node, policy, items, || archive_import::next_deadline(&app)).await
     };
-    changing.await.map_err(stopped)
+    archive_import::run_detached(&request.app, permit, change).await.map_err(|error| {
+        ApiError::Status(StatusCode::INTERNAL_SERVER_ERROR, ResultCode::SERVER, error.to_string())
+    })
 }
 
 /// Publishes the configs, and returns the counts in Nacos's response format, with the omissions added.
@@ -168,16 +161,7 @@ pub(super) async fn publish_all(
     mut omissions: Vec<Omission>,
     permit: BudgetPermit,
 ) -> Result<Map<String, Value>, ApiError> {
-    let mut excluded = Vec::new();
-    copies.retain(|copy| {
-        let name = copy.key.parts();
-        let Some(reason) = ConfigKind::by_name(name).exclusion(BulkOperation::Copy) else {
-            return true;
-        };
-        omissions.push(Omission::skipped(name, "written", reason));
-        excluded.push(GroupKey::clone(&copy.key));
-        false
-    });
+    let excluded = write_report::select_writes(&mut copies, &mut omissions);
     let mut written: BTreeSet<_> = copies.iter().map(|copy| GroupKey::clone(&copy.key)).collect();
     let changed = change_all(request, policy, into_change_items(copies), permit).await?;
     let BulkOutcome { done: result, failed, mut skipped } = changed.map_err(|error| match error

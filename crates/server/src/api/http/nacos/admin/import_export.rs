@@ -5,7 +5,6 @@ use std::fmt::Display;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
-use quorate_core::command::{Cause, WriteSource};
 use quorate_core::key::NamespaceId;
 use quorate_raft::node::Node;
 use serde_json::{Map, Value, json};
@@ -16,22 +15,19 @@ use super::super::param_check;
 use super::clone_and_import::{CopyOutcome, publish_all, read_policy, target};
 use super::scan::{namespace_scope, scan};
 use super::{AdminRequest, ConfigOperation, config};
+use crate::api::http::archive_import::{self, ArchiveUpload, UploadError, UploadTarget};
 use crate::api::http::request::body;
 use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::{Response, attach_permit, malformed, respond};
-use crate::api::params;
 use crate::api::state::App;
 use crate::auth::Caller;
-use crate::codec::archive::{self, Archive, ArchiveError, ArchiveItem, Format, Unrecognized};
+use crate::codec::archive::{self, ArchiveError, Format, Unrecognized};
 use crate::codec::date::{compact, zip_time};
 use crate::codec::form::Form;
-use crate::domain::access::import::metadata::keep_stored_metadata;
 use crate::domain::config::bulk::ConflictPolicy;
 use crate::domain::config::omissions::{Omission, OmissionReason};
 use crate::domain::config::search::{self, ConfigFilter, NamespaceScope, SearchHit, TextMatcher};
-use crate::domain::config::{
-    PublishRequest, check_fields, from_archive_item, to_archive_item, write_report,
-};
+use crate::domain::config::{to_archive_item, write_report};
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::platform::clock;
@@ -40,8 +36,6 @@ use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
 
 /// Maximum number of configurations in one export.
 const MAX_EXPORTED: usize = 20_000;
-/// Maximum number of invalid archive entries that the error response of an import lists.
-const MAX_LISTED: usize = 100;
 /// Bytes added to an archive's size for the multipart form around it, when checking that an export
 /// could be uploaded again.
 const FORM_OVERHEAD: usize = 4096;
@@ -204,28 +198,20 @@ pub(super) async fn import(request: AdminRequest) -> Result<Response, ApiError> 
     request.read_barrier().await?;
     let bytes = request.body.bytes.len();
     let job = WORK_QUEUE.run(WorkClass::Write, bytes, LARGE_MEMORY, move || read_import(request));
-    let ArchiveUpload { request, policy, copies, unrecognized, permit } =
+    let (request, policy, ArchiveUpload { copies, unrecognized, permit, .. }) =
         job.await.map_err(OperationError::Work)??;
     let mut counts = publish_all(&request, policy, copies, Vec::new(), permit).await?;
     add_unrecognized(&mut counts, request.version, unrecognized);
     Ok(CopyOutcome::IMPORTED.respond(request.version, counts))
 }
 
-/// A parsed and validated upload.
-struct ArchiveUpload {
-    request: AdminRequest,
-    policy: ConflictPolicy,
-    copies: Vec<PublishRequest>,
-    unrecognized: Vec<Unrecognized>,
-    /// The memory reservation for `copies`.
-    permit: BudgetPermit,
-}
-
 /// The error for a request without a multipart file.
 const MULTIPART_REQUIRED: &str =
     "upload the archive as multipart form data, for example with curl --form file=@archive.zip";
 
-fn read_import(request: AdminRequest) -> Result<ArchiveUpload, ApiError> {
+fn read_import(
+    request: AdminRequest,
+) -> Result<(AdminRequest, ConflictPolicy, ArchiveUpload), ApiError> {
     let form = body::form(&request.parts.headers, &request.body.bytes);
     if !matches!(form, Form::Multipart { .. }) && request.body.bytes.starts_with(b"PK") {
         return Err(ApiError::invalid(MULTIPART_REQUIRED));
@@ -242,86 +228,28 @@ fn read_import(request: AdminRequest) -> Result<ArchiveUpload, ApiError> {
     let namespace = target(&request, &params, name)?;
     let policy = read_policy(&request, &params)?;
     let writer = request.write_source(&params)?;
-    let mut permit = BudgetPermit::default();
-    let read =
-        archive::read(file, &mut |bytes| request.app.imports.try_reserve(&mut permit, bytes));
-    let archive = read.map_err(|error| match error {
-        ArchiveError::Metadata(_) => {
-            CopyOutcome::METADATA.reject_with_reason(api_version, &error.to_string())
-        }
-        ArchiveError::TooLarge(_) => {
-            ApiError::Status(StatusCode::PAYLOAD_TOO_LARGE, ResultCode::INVALID, error.to_string())
-        }
-        ArchiveError::Unreadable(_) | ArchiveError::Twice(_) | ArchiveError::Write(_) => {
-            CopyOutcome::UNREADABLE.reject_with_reason(api_version, &error.to_string())
-        }
-    })?;
-    if archive.items.is_empty() {
-        return Err(
-            CopyOutcome::NO_DATA.reject_with_reason(api_version, &archive.explain_empty(file))
-        );
-    }
-    let Archive { items, unrecognized, .. } = archive;
-    let mut copies = publish_requests(&request.client.caller, &namespace, items, &writer, policy)?;
-    if policy == ConflictPolicy::Overwrite {
-        keep_stored_metadata(&request.app.node, &mut copies);
-    }
+    let target = UploadTarget { namespace, policy, writer };
+    let upload = archive_import::read(&request.app, &request.client.caller, file, &target);
+    let upload = upload.map_err(|error| reject_upload(error, api_version))?;
     drop(params);
-    Ok(ArchiveUpload { request, policy, copies, unrecognized, permit })
+    Ok((request, policy, upload))
 }
 
-/// The reason an entry of an archive cannot be imported.
-#[derive(Debug, thiserror::Error)]
-enum ArchiveItemError {
-    #[error(transparent)]
-    Param(#[from] params::ParamError),
-    #[error(transparent)]
-    Metadata(#[from] OperationError),
-    #[error("another entry has the same group and data ID")]
-    Duplicate,
-}
-
-/// Converts archive entries to publish requests. The error lists the invalid entries.
-fn publish_requests(
-    caller: &Caller,
-    namespace: &NamespaceId,
-    items: Vec<ArchiveItem>,
-    writer: &WriteSource,
-    policy: ConflictPolicy,
-) -> Result<Vec<PublishRequest>, ApiError> {
-    let mut requests = Vec::new();
-    let mut problems = Vec::new();
-    let mut keys = BTreeSet::new();
-    for item in items {
-        let name = format!("{}/{}", item.group, item.data_id);
-        let key = params::checked_key(namespace.as_str(), &item.data_id, &item.group);
-        let (content, content_type, describe) = from_archive_item(item);
-        let key = key.map_err(ArchiveItemError::from).and_then(|key| {
-            params::content(&String::from_utf8_lossy(&content))?;
-            check_fields(&describe, writer)?;
-            // Check for duplicates by key, because names that differ only in surrounding whitespace
-            // have the same key.
-            if !keys.insert(key.clone()) {
-                return Err(ArchiveItemError::Duplicate);
-            }
-            Ok(key)
-        });
-        match key {
-            Ok(key) => requests.push(PublishRequest {
-                content_type,
-                metadata: describe,
-                presence: policy.presence(),
-                cause: Cause::Import,
-                ..PublishRequest::new(caller.authorize(key)?, content, writer.clone())
-            }),
-            Err(reason) => problems.push(format!("{name}: {}", reason.to_string().trim_end())),
+fn reject_upload(error: UploadError, api_version: ApiVersion) -> ApiError {
+    let text = error.to_string();
+    let outcome = match error {
+        UploadError::Denied(denied) => return denied.into(),
+        UploadError::Entries(_) => return ApiError::invalid(text),
+        UploadError::Archive(ArchiveError::TooLarge(_)) => {
+            return ApiError::Status(StatusCode::PAYLOAD_TOO_LARGE, ResultCode::INVALID, text);
         }
-    }
-    if problems.len() > MAX_LISTED {
-        let more = problems.split_off(MAX_LISTED).len();
-        problems.push(format!("and {more} more"));
-    }
-    if problems.is_empty() { Ok(requests) } else { Err(ApiError::invalid(problems.join("; "))) }
+        UploadError::Archive(ArchiveError::Metadata(_)) => CopyOutcome::METADATA,
+        UploadError::Archive(
+            ArchiveError::Unreadable(_) | ArchiveError::Twice(_) | ArchiveError::Write(_),
+        ) => CopyOutcome::UNREADABLE,
+        UploadError::Empty(_) => CopyOutcome::NO_DATA,
+    };
+    outcome.reject_with_reason(api_version, &text)
 }
 
 /// Adds the entries that were not imported to the response, with Nacos's texts for the API version.
@@ -359,6 +287,7 @@ mod tests {
     use zip::DateTime;
 
     use super::*;
+    use crate::codec::archive::ArchiveItem;
     use crate::domain::operation::scan_cancellation::CancelGuard;
 
     #[test]

@@ -83,7 +83,7 @@ pub(crate) struct OperationSpec {
     pub(crate) summary: &'static str,
     pub(crate) details: &'static str,
     pub(crate) parameters: Vec<Param>,
-    pub(crate) request: Option<SchemaSource>,
+    pub(crate) request: Option<BodySpec>,
     pub(crate) is_request_optional: bool,
     pub(crate) responses: Vec<OwnResponse>,
     /// The headers that the handler adds to a success.
@@ -119,7 +119,13 @@ impl OperationSpec {
     }
 
     pub(crate) fn body<T: JsonSchema>(self) -> Self {
-        Self { request: Some(SchemaGenerator::subschema_for::<T>), ..self }
+        Self { request: Some(BodySpec::json::<T>()), ..self }
+    }
+
+    pub(crate) fn archive_body(self) -> Self {
+        let schema: SchemaSource =
+            |_| schemars::json_schema!({"type": "string", "format": "binary"});
+        Self { request: Some(BodySpec { media_type: "application/zip", schema }), ..self }
     }
 
     pub(crate) fn optional_body<T: JsonSchema>(self) -> Self {

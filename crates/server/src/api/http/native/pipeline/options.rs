@@ -47,6 +47,8 @@ pub(crate) enum BodyMode {
     Bytes,
     /// A body whose JSON would take too much memory is rejected with 413.
     Json,
+    /// Like [`Self::Bytes`], within the memory budget for imports.
+    Archive,
 }
 
 /// The value of the `Quorate-Revision` header, unless the handler sets it.

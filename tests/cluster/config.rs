@@ -7,6 +7,7 @@ mod gray_delivery;
 mod gray_quota;
 mod history;
 mod history_limits;
+mod import_plan;
 mod kinds;
 mod listener_reconnect;
 mod listeners;

@@ -263,7 +263,10 @@ impl Stage {
 
     async fn send_http(&self, request: &Request<'_>, mut headers: Vec<(&str, &str)>) -> Reply {
         let mut body = request.body.as_bytes().to_vec();
-        if request.body == "ARCHIVE" {
+        if request.body == "ARCHIVE" && request.target.starts_with("/quorate/") {
+            body = self.archive.to_vec();
+            headers.push(("Content-Type", "application/zip"));
+        } else if request.body == "ARCHIVE" {
             let head =
                 "--B\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a.zip\"\r\n\r\n";
             body = [head.as_bytes(), &self.archive[..], b"\r\n--B--\r\n"].concat();

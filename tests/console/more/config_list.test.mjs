@@ -65,10 +65,11 @@ test("a selection can be exported, and imported after a preview", async () => {
   await difference.getByText("of: here").waitFor();
   await difference.getByText("of: b.yaml").waitFor();
   await difference.getByRole("button", { name: "Close" }).click();
-  await dialog.getByRole("row", { name: "c.yaml" }).getByText("Identical").waitFor();
+  await dialog.getByRole("row", { name: "c.yaml" }).getByText("Skipped").waitFor();
   await dialog.getByText("To create: 1. To overwrite: 0. To skip: 2.").waitFor();
   await dialog.getByLabel("Overwrite existing configurations").check();
   await dialog.getByText("To create: 1. To overwrite: 2. To skip: 0.").waitFor();
+  await dialog.getByRole("row", { name: "c.yaml" }).getByText("Identical").waitFor();
   await dialog.getByLabel("Overwrite existing configurations").uncheck();
   await dialog.getByRole("button", { name: "Import" }).click();
   await page.getByText("Imported into into: 1. Skipped: 2.").waitFor();
@@ -149,9 +150,9 @@ test("a whole namespace is exported without a selection, and keeps its BOM and t
   const corruptEntry = Buffer.from(buffer);
   corruptEntry.fill(0xff, buffer.indexOf("bom.yaml") + 8, buffer.indexOf("bom.yaml") + 14);
   const invalid = [
-    [buffer.subarray(0, buffer.length - 40), "a.zip is truncated or corrupt."],
-    [Buffer.from("text"), "a.zip is not a ZIP archive."],
-    [corruptEntry, "DEFAULT_GROUP/bom.yaml cannot be extracted"],
+    [buffer.subarray(0, buffer.length - 40), "the ZIP archive is truncated or corrupt"],
+    [Buffer.from("text"), "the file is not a ZIP archive"],
+    [corruptEntry, "DEFAULT_GROUP/bom.yaml"],
   ];
   for (const [bytes, message] of invalid) {
     await choose(bytes);
@@ -159,7 +160,7 @@ test("a whole namespace is exported without a selection, and keeps its BOM and t
     assert.ok(await button(dialog, "Import").isDisabled());
   }
   await choose(buffer);
-  await dialog.getByRole("row", { name: "bom.yaml" }).getByText("Identical").waitFor();
+  await dialog.getByRole("row", { name: "bom.yaml" }).getByText("Skipped").waitFor();
   await confirm(dialog, "Cancel");
   await page.getByRole("combobox", { name: "Namespace" }).selectOption("restored");
   await button(page, "Import").click();

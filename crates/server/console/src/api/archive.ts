@@ -1,8 +1,10 @@
 // Config export and import as ZIP archives.
 
-import { requestData, requestNacos } from "./client.ts";
+import { requestNacos, upload } from "./client.ts";
 import type { ConfigSummary } from "./configs.ts";
-import { noteOmissions, type Omission } from "./kinds.ts";
+import { noteOmissions } from "./kinds.ts";
+import { type Plan, toPlan } from "./plan.ts";
+import type { Schemas } from "./schema.ts";
 
 const PATH = "/v3/console/cs/config";
 
@@ -16,27 +18,37 @@ export async function exportArchive(
   return { archive: await response.blob(), isPartial: response.headers.has("Quorate-Omitted") };
 }
 
-export interface ImportResult {
-  imported: number;
-  skipped: number;
-  /** Number of files that are not configs. */
-  unrecognized: number;
+export interface ImportSource {
+  namespace: string;
+  file: File;
+  /** The treatment of configs that already exist. */
+  onConflict: "overwrite" | "skip";
 }
 
-/** Publishes the configs in an archive. The policy applies to configs that already exist. */
-export async function importArchive(
-  namespace: string,
-  file: File,
-  policy: "OVERWRITE" | "SKIP",
-  note: string,
-): Promise<ImportResult> {
-  type Counts = Partial<Record<"succCount" | "skipCount" | "unrecognizedCount", number>>;
-  const params = { namespaceId: namespace, policy, note: note || undefined };
-  const counts = await requestData<Counts & { omissions?: Omission[] }>("POST", `${PATH}/import`, { params, file });
-  noteOmissions(counts.omissions);
-  return {
-    imported: counts.succCount ?? 0,
-    skipped: counts.skipCount ?? 0,
-    unrecognized: counts.unrecognizedCount ?? 0,
-  };
+type ImportResult = Schemas["ArchiveImportResult"];
+
+export interface ImportPlan {
+  source: ImportSource;
+  result: ImportResult;
+  plan: Plan;
+  fingerprint: string;
+}
+
+/** Returns what an import would do. With `only`, it plans one config and includes its diff. */
+export async function planImport(
+  source: ImportSource,
+  signal: AbortSignal,
+  only?: { group: string; dataId: string; reveal: boolean },
+): Promise<ImportPlan> {
+  const { file, ...params } = source;
+  const response = await upload("/quorate/v1/import/plan", file, { ...params, ...only }, signal);
+  return { ...response, source, plan: toPlan(response) };
+}
+
+/** Runs the planned import. It fails with a conflict if a config has changed since the plan. */
+export async function importArchive({ source, fingerprint }: ImportPlan, note: string): Promise<ImportResult> {
+  const { file, ...params } = source;
+  const result = await upload("/quorate/v1/import", file, { ...params, fingerprint, note: note || undefined });
+  noteOmissions(result.omissions);
+  return result;
 }

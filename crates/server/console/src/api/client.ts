@@ -6,7 +6,7 @@ import { t } from "../i18n.ts";
 import { type ErrorCode, translateError } from "./error_codes.ts";
 import type { Reject, UnknownFields } from "./exact.ts";
 import { deniedMessage } from "./forbidden.ts";
-import type { DownloadRoute, InputOf, JsonRoute, LinkRoute, Method, NacosRoute, ResponseOf, Schemas } from "./schema.ts";
+import type { DownloadRoute, InputOf, JsonRoute, LinkRoute, Method, NacosRoute, ResponseOf, Schemas, UploadRoute } from "./schema.ts";
 
 type Value = string | number | boolean | undefined;
 
@@ -63,14 +63,13 @@ interface NacosOptions extends CommonOptions {
   /** Sent as a form by a POST or PUT, and otherwise in the query string. */
   params?: Record<string, Value>;
   headers?: Record<string, string>;
-  /** File uploaded with `params` as multipart form data. */
-  file?: File;
 }
 
 interface Options extends NacosOptions {
   /** The value of each `{parameter}` in the route. */
   path?: Record<string, Value>;
   json?: unknown;
+  archive?: File;
 }
 
 type NativeOptions<M extends Method, R> = InputOf<M, R> & CommonOptions;
@@ -117,10 +116,9 @@ async function send(method: Method, route: string, options: Options): Promise<Re
   if (options.json !== undefined) {
     headers.set("Content-Type", "application/json");
     body = JSON.stringify(options.json);
-  } else if (options.file !== undefined) {
-    body = new FormData();
-    for (const [field, value] of sent) body.set(field, value);
-    body.set("file", options.file);
+  } else if (options.archive !== undefined) {
+    headers.set("Content-Type", "application/zip");
+    body = options.archive;
   } else if (hasBody) {
     body = isForm ? sent : new URLSearchParams();
   }
@@ -256,6 +254,21 @@ export function download<R extends DownloadRoute, Given extends NativeOptions<"G
 ): Promise<Blob>;
 export async function download(route: string, options?: object): Promise<Blob> {
   return (await request("GET", route, options)).blob();
+}
+
+/**
+ * Sends a ZIP archive to a native route and returns the parsed JSON response.
+ *
+ * @throws {ApiError} if the request fails
+ */
+export function upload<R extends UploadRoute>(
+  route: R,
+  archive: File,
+  params: InputOf<"POST", R>["params"],
+  signal?: AbortSignal,
+): Promise<ResponseOf<"POST", R>>;
+export async function upload(route: string, archive: File, params: unknown, signal?: AbortSignal): Promise<unknown> {
+  return parseJson(await (await request("POST", route, { archive, params, signal } as Options)).text());
 }
 
 /** Returns the URL path of a route, for a link or an example. */

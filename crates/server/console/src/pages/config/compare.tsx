@@ -291,7 +291,7 @@ function List({ differences, to, isPreselected, onChanged }: ListProps): JSX.Ele
       </div>
       <PlannedChanges
         all={all}
-        names={[namespaceName(to), namespaceName(namespace.value)]}
+        diff={(it) => <PlannedDiff plan={it} names={[namespaceName(to), namespaceName(namespace.value)]} />}
         selection={mayWrite ? rows : undefined}
         promotion={{ isOffered: isPromotable, start: setPromoted }}
       />

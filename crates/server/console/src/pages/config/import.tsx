@@ -1,85 +1,119 @@
-// Imports a ZIP archive after a preview.
+// Imports a ZIP archive after showing the server's plan.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { importArchive } from "../../api/archive.ts";
-import { errorMessage } from "../../api/client.ts";
-import { findAllConfigs, getConfig } from "../../api/configs.ts";
-import { planChanges } from "../../api/plan.ts";
-import { isPolicyKey, policyKey } from "../../api/policy.ts";
+import { type ImportPlan, type ImportSource, importArchive, planImport } from "../../api/archive.ts";
+import { ApiError, errorMessage, hasErrorCode } from "../../api/client.ts";
+import { type Plan, refusalError } from "../../api/plan.ts";
 import { Alert } from "../../components/alert.tsx";
+import { Checkbox } from "../../components/checkbox.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
+import { LoadState } from "../../components/load_state.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
 import { Loading } from "../../components/states.tsx";
 import { showToast } from "../../components/toast.tsx";
-import { EMPTY_VERSION } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { md5 } from "../../md5.ts";
-import { qualifiedName } from "../../selection.ts";
-import { ServerWarnings } from "./findings.tsx";
+import { Findings, mistakesId, PlanFailure, ServerWarnings } from "./findings.tsx";
+import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { MAX_RENDERED_ROWS, type PlannedChange, PlannedChanges } from "./planned_changes.tsx";
-import { readArchive } from "./zip.ts";
+import { MAX_RENDERED_ROWS, PlannedChanges, type PlannedRow } from "./planned_changes.tsx";
+import { MaskingNotice } from "./reveal.tsx";
 
-/** Preview order: new and changed configs before identical ones. */
-const ORDER: PlannedChange["status"][] = ["new", "different", "identical"];
+const STATUSES = { create: "new", update: "overwrite", unchanged: "identical" } as const;
 
-/** Compares an archive with a namespace. */
-async function planImport(file: File, namespace: string, signal: AbortSignal): Promise<PlannedChange[]> {
-  const entries = await readArchive(file);
-  if (entries.length === 0) throw new Error(t("archiveEmpty", { name: file.name }));
-  const existing = new Map((await findAllConfigs({ namespace }, signal)).map((row) => [qualifiedName(row), row]));
-  const plans: PlannedChange[] = [];
-  // Decompress one entry at a time to limit memory use. New configs are read too, to detect corrupt entries.
-  for (const { group, id, read } of entries) {
-    signal.throwIfAborted();
-    const row = existing.get(qualifiedName({ group, id }));
-    const load: PlannedChange["load"] = async (abort) => {
-      const [bytes, before] = await Promise.all([read(), row && getConfig(row, abort)]);
-      const content = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes);
-      return { before, after: { ...(before ?? EMPTY_VERSION), content } };
-    };
-    const digest = md5(await read());
-    plans.push({
-      group,
-      id,
-      load,
-      existing: row,
-      status: row === undefined ? "new" : row.md5 === digest ? "identical" : "different",
-    });
-  }
-  return plans.toSorted((a, b) => ORDER.indexOf(a.status) - ORDER.indexOf(b.status));
+function toRows({ plan, result }: ImportPlan): PlannedRow[] {
+  const written = Object.entries(STATUSES).flatMap(([action, status]) =>
+    plan.changes.filter((it) => it.action === action).map(({ group, id }) => ({ group, id, status })),
+  );
+  return [...written, ...result.skipped.map(({ group, dataId }) => ({ group, id: dataId, status: "skipped" as const }))];
+}
+
+/** Shows what a file would change, also if the import skips it. */
+function FileDiff({ source, row }: { source: ImportSource; row: PlannedRow }): JSX.Element {
+  const [isRevealed, setRevealed] = useState(false);
+  const only = { group: row.group, dataId: row.id, reveal: isRevealed };
+  const query = useQuery((signal) => planImport({ ...source, onConflict: "overwrite" }, signal, only), [isRevealed]);
+  const names = [namespaceName(source.namespace), source.file.name] as const;
+  const show = ({ plan }: ImportPlan) => {
+    const [change] = plan.changes;
+    if (change === undefined) return <p class="muted">{t("plan_skipped")}</p>;
+    const { diff, changedMetadata, action } = change;
+    const isSame = action === "unchanged" || changedMetadata.length > 0;
+    return (
+      <>
+        {diff && (diff.isMasked || isRevealed) && (
+          <MaskingNotice isRevealed={isRevealed} mayReveal={diff.mayReveal} onToggle={() => setRevealed(!isRevealed)} />
+        )}
+        {changedMetadata.length > 0 && <p>{t("importMetadata", { list: changedMetadata.join(", ") })}</p>}
+        {diff ? (
+          <TextDiffView id={row.id} type="text" names={names} diff={diff} />
+        ) : (
+          <p class="muted">{t(isSame ? "importSameContent" : "plan_notCompared")}</p>
+        )}
+      </>
+    );
+  };
+  return <LoadState query={query}>{show}</LoadState>;
+}
+
+function Lines({ tone, lines }: { tone: "bad" | "warn"; lines: string[] }): JSX.Element | null {
+  if (lines.length === 0) return null;
+  return (
+    <Alert tone={tone}>
+      <div class="import-preview">
+        {lines.slice(0, MAX_RENDERED_ROWS).map((text) => (
+          <div key={text}>{text}</div>
+        ))}
+      </div>
+      {lines.length > MAX_RENDERED_ROWS && t("firstOnes", { n: MAX_RENDERED_ROWS })}
+    </Alert>
+  );
+}
+
+function describeRefusals({ refusals, changes }: Plan): string[] {
+  return refusals.map((refusal) => {
+    const change = refusal.change ? changes[refusal.change - 1] : undefined;
+    return (change ? `${change.group}/${change.id}: ` : "") + refusalError(refusal).message;
+  });
+}
+
+function describeFailure(error: unknown): string {
+  const reason = hasErrorCode(error, "conflict") ? t("importOutdated") : errorMessage(error);
+  const n = error instanceof ApiError ? Number(error.details["imported"]) : 0;
+  return n > 0 ? `${t("importPartial", { n })} ${reason}` : reason;
 }
 
 export function ImportDialog({ namespace, onClose }: { namespace: string; onClose: () => void }): JSX.Element {
   const [file, setFile] = useState<File | undefined>(undefined);
   const [isOverwriting, setOverwriting] = useState(false);
+  const [accepted, setAccepted] = useState("");
   const [note, setNote] = useState("");
-  const query = useQuery(async (signal) => file && planImport(file, namespace, signal), [file]);
-  const plans = query.data;
-  const created = plans?.filter((it) => it.status === "new").length ?? 0;
-  const existing = (plans?.length ?? 0) - created;
-  // Overwriting also republishes configs with identical content, whose metadata can differ.
-  const overwritten = isOverwriting ? existing : 0;
-  const policy = isOverwriting ? plans?.find((it) => it.existing && isPolicyKey(it.existing)) : undefined;
-  const loadPolicy = async (signal: AbortSignal) => {
-    const desired = (await policy?.load(signal))?.after;
-    return desired && planChanges([{ key: policyKey(namespace), live: { md5: null }, desired }], {}, signal);
+  const onConflict = isOverwriting ? "overwrite" : "skip";
+  const query = useQuery(async (signal) => file && planImport({ namespace, file, onConflict }, signal), [file, onConflict]);
+  const preview = query.error === undefined ? query.data : undefined;
+  const changes = preview?.plan.changes ?? [];
+  const created = changes.filter((it) => it.action === "create").length;
+  const overwritten = changes.length - created;
+  const mistakes = mistakesId(changes);
+  const isAccepted = mistakes === "" || accepted === mistakes;
+  const isPossible = changes.length > 0 && preview?.plan.refusals.length === 0 && !query.isLoading;
+  const rows = preview ? toRows(preview) : [];
+  const choose = (chosen: File | undefined) => {
+    setAccepted("");
+    setFile(chosen);
   };
-  const warnings = useQuery(loadPolicy, [policy]);
   const submit = async () => {
-    if (file === undefined) return;
-    const { imported, skipped, unrecognized } = await importArchive(
-      namespace,
-      file,
-      isOverwriting ? "OVERWRITE" : "SKIP",
-      note,
-    );
-    const ignored = unrecognized === 0 ? "" : ` ${t("importUnrecognized", { n: unrecognized })}`;
-    showToast(t("importDone", { n: imported, skipped, namespace: namespaceName(namespace) }) + ignored);
+    if (preview === undefined) return;
+    try {
+      const { imported, skipped } = await importArchive(preview, note);
+      showToast(t("importDone", { n: imported, skipped: skipped.length, namespace: namespaceName(namespace) }));
+    } catch (cause) {
+      query.refetch();
+      throw new Error(describeFailure(cause), { cause });
+    }
   };
   return (
     <FormDialog
@@ -88,37 +122,41 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
       facts={[namespaceFact(namespace)]}
       size="medium"
       isDangerous={overwritten > 0}
-      isReady={plans !== undefined && !warnings.isLoading && isValidNote(note)}
+      isReady={isPossible && isAccepted && isValidNote(note)}
       onDone={submit}
       onClose={onClose}
     >
       <label class="field">
         <span>{t("archiveFile")}</span>
-        <input type="file" accept=".zip" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+        <input type="file" accept=".zip" onChange={(event) => choose(event.currentTarget.files?.[0])} />
       </label>
-      {query.error !== undefined && <Alert tone="bad">{errorMessage(query.error)}</Alert>}
+      <Checkbox label={t("importOverwrite")} isChecked={isOverwriting} onChange={setOverwriting} />
+      {query.error !== undefined && <PlanFailure error={query.error} onRetry={query.refetch} />}
       {file !== undefined && query.isLoading && <Loading />}
-      {file !== undefined && plans !== undefined && (
+      {preview && (
         <>
           <div class="import-preview">
-            <PlannedChanges all={plans} names={[namespaceName(namespace), file.name]} />
+            <PlannedChanges all={rows} diff={(row) => <FileDiff source={preview.source} row={row} />} />
           </div>
           <p role="status">
-            {t("importPlan", { n: created, overwritten, skipped: existing - overwritten })}{" "}
-            {plans.length > MAX_RENDERED_ROWS && t("firstOnes", { n: MAX_RENDERED_ROWS })}
+            {t("importPlan", { n: created, overwritten, skipped: preview.result.skipped.length })}{" "}
+            {rows.length > MAX_RENDERED_ROWS && t("firstOnes", { n: MAX_RENDERED_ROWS })}
           </p>
+          <Lines
+            tone="warn"
+            lines={[
+              ...preview.result.unrecognized.map(({ name, reason }) => t(`unrecognized_${reason}`, { name })),
+              ...preview.result.omissions.map((it) => it.message),
+            ]}
+          />
+          <ServerWarnings warnings={preview.plan.warnings} />
+          <Lines tone="bad" lines={describeRefusals(preview.plan)} />
+          <Findings
+            changes={changes}
+            force={{ isChecked: isAccepted, onChange: (isChecked) => setAccepted(isChecked ? mistakes : "") }}
+          />
         </>
       )}
-      <label class="check">
-        <input
-          type="checkbox"
-          checked={isOverwriting}
-          onChange={(event) => setOverwriting(event.currentTarget.checked)}
-        />
-        {t("importOverwrite")}
-      </label>
-      <p class="muted">{t("importTagsNotice")}</p>
-      <ServerWarnings warnings={warnings.data?.warnings} />
       <NoteField note={note} onInput={setNote} />
     </FormDialog>
   );

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { ConfigKey, ConfigVersion } from "../../api/configs.ts";
+import type { ConfigVersion } from "../../api/configs.ts";
 import type { DiffRequest } from "../../api/masking.ts";
 import { Status } from "../../components/badge.tsx";
 import { Dialog } from "../../components/dialog.tsx";
@@ -13,31 +13,33 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { MaskedOrPlainDiff, type MetadataPair } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
-import { RevealGate } from "./reveal.tsx";
 
 const TONES = {
   new: "good",
   sourceOnly: "info",
   different: "warn",
+  overwrite: "warn",
+  skipped: "neutral",
   identical: "neutral",
   targetOnly: "neutral",
   notCompared: "neutral",
 } as const;
 
-export interface PlannedChange {
+export interface PlannedRow {
   group: string;
   id: string;
   /** The data ID of the source, if it differs from `id`. */
   sourceId?: string | undefined;
   status: keyof typeof TONES;
-  /** The stored versions that are compared. Absent if one side is not stored, as in an import. */
-  stored?: { request: DiffRequest; metadata: MetadataPair };
-  /** The existing config, whose secrets the diff would show. */
-  existing?: ConfigKey | undefined;
+}
+
+/** A comparison of two stored configs. */
+export interface PlannedChange extends PlannedRow {
+  stored: { request: DiffRequest; metadata: MetadataPair };
   load: (signal: AbortSignal) => Promise<{ before: ConfigVersion | undefined; after: ConfigVersion | undefined }>;
 }
 
-export const pairName = ({ id, sourceId = id }: Pick<PlannedChange, "id" | "sourceId">): string =>
+export const pairName = ({ id, sourceId = id }: Pick<PlannedRow, "id" | "sourceId">): string =>
   sourceId === id ? id : `${sourceId} → ${id}`;
 
 /** Captions of the existing and incoming sides. */
@@ -49,19 +51,16 @@ function PlainDiff({ plan, names }: { plan: PlannedChange; names: Names }): JSX.
 }
 
 export function PlannedDiff({ plan, names }: { plan: PlannedChange; names: Names }): JSX.Element {
-  const plain = <PlainDiff plan={plan} names={names} />;
-  return plan.stored === undefined ? (
-    <RevealGate keys={plan.existing ? [plan.existing] : []}>{plain}</RevealGate>
-  ) : (
+  return (
     <MaskedOrPlainDiff {...plan.stored} names={names}>
-      {plain}
+      <PlainDiff plan={plan} names={names} />
     </MaskedOrPlainDiff>
   );
 }
 
 interface PlannedChangesProps<T> {
   all: T[];
-  names: Names;
+  diff: (item: T) => JSX.Element;
   selection?:
     | {
         isSelectable: (item: T) => boolean;
@@ -74,9 +73,9 @@ interface PlannedChangesProps<T> {
 
 export const MAX_RENDERED_ROWS = 1000;
 
-export function PlannedChanges<T extends PlannedChange>({
+export function PlannedChanges<T extends PlannedRow>({
   all,
-  names,
+  diff,
   selection,
   promotion,
 }: PlannedChangesProps<T>): JSX.Element {
@@ -138,9 +137,7 @@ export function PlannedChanges<T extends PlannedChange>({
       </table>
       {open !== undefined && (
         <Dialog title={pairName(open)} size="large" onClose={() => setOpen(undefined)}>
-          <div class="body review last">
-            <PlannedDiff plan={open} names={names} />
-          </div>
+          <div class="body review last">{diff(open)}</div>
           {promotion?.isOffered(open) && <footer>{promoteButton(open, "button primary")}</footer>}
         </Dialog>
       )}

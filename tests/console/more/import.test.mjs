@@ -1,0 +1,110 @@
+// The import dialog shows the server's plan, and imports exactly that.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { crc32 } from "node:zlib";
+
+import { button, confirm } from "../config_pages.mjs";
+import { startFixture } from "../user_actions.mjs";
+
+let world;
+before(async () => (world = await startFixture(1)));
+after(() => world?.end());
+
+/** Encodes `[bytes, value]` pairs as little-endian integers. */
+const integers = (...fields) =>
+  Buffer.concat(fields.map(([bytes, value]) => Buffer.from(Uint32Array.of(value).buffer, 0, bytes)));
+
+/** Returns an uncompressed ZIP archive, as in section 4.3 of PKWARE's APPNOTE.TXT. */
+function zip(files) {
+  let [entries, directory] = [Buffer.alloc(0), Buffer.alloc(0)];
+  for (const [name, text] of Object.entries(files)) {
+    const [path, data] = [Buffer.from(name), Buffer.from(text)];
+    const sizes = integers([4, crc32(data)], [4, data.length], [4, data.length], [2, path.length], [2, 0]);
+    const header = Buffer.concat([integers([2, 10], [4, 0], [2, 0], [2, 33]), sizes]);
+    const position = Buffer.concat([Buffer.alloc(10), integers([4, entries.length])]);
+    directory = Buffer.concat([directory, integers([4, 0x02014b50], [2, 10]), header, position, path]);
+    entries = Buffer.concat([entries, integers([4, 0x04034b50]), header, path, data]);
+  }
+  const count = [2, Object.keys(files).length];
+  const end = integers([4, 0x06054b50], [4, 0], count, count, [4, directory.length], [4, entries.length], [2, 0]);
+  return Buffer.concat([entries, directory, end]);
+}
+
+/** Creates a namespace with YAML configs, and previews an import that overwrites them. */
+async function preview(namespaceId, stored, files) {
+  const names = { customNamespaceId: namespaceId, namespaceName: namespaceId };
+  await world.server.request("POST", "/v3/console/core/namespace", names);
+  const put = (id, content, options) => world.server.publish(id, content, { type: "yaml", namespaceId, ...options });
+  for (const [id, content] of Object.entries(stored)) await put(id, content);
+  const { page, close } = await world.enter(`/console/configs?ns=${namespaceId}`);
+  await button(page, "Import").click();
+  const dialog = page.getByRole("dialog", { name: "Import into" });
+  await dialog.getByLabel("Overwrite existing configurations").check();
+  const choose = () => dialog.getByLabel("ZIP").setInputFiles({ name: "a.zip", mimeType: "application/zip", buffer: zip(files) });
+  return { page, dialog, close, put, choose, live: (id) => world.live(id, { namespaceId }) };
+}
+
+test("the preview names unlisted files, and a mistake needs the checkbox", async () => {
+  const { page, dialog, close, choose, live } = await preview(
+    "mistake",
+    { "a.yaml": "a: 1\n" },
+    {
+      "DEFAULT_GROUP/a.yaml": "a: [\n",
+      "DEFAULT_GROUP/added.yaml": "b: 1\n",
+      ".metadata.yml": "metadata:\n- {group: DEFAULT_GROUP, dataId: a.yaml, type: yaml}\n",
+    },
+  );
+  await choose();
+  await dialog.getByText("To create: 0. To overwrite: 1. To skip: 0.").waitFor();
+  await dialog.getByText("DEFAULT_GROUP/added.yaml is not imported: .metadata.yml does not list it.").waitFor();
+  await dialog.getByText(/a\.yaml: .*YAML/).waitFor();
+  assert.ok(await button(dialog, "Import and overwrite").isDisabled());
+  await dialog.getByLabel("Publish anyway").check();
+  await confirm(dialog, "Import and overwrite");
+  await page.getByText("Imported into mistake: 1. Skipped: 0.").waitFor();
+  assert.equal((await live("a.yaml")).content, "a: [\n");
+  await close();
+});
+
+test("an import stops if a config changed after the preview, and costs one request per step", async () => {
+  const files = { "DEFAULT_GROUP/a.yaml": "a: 2\n", "DEFAULT_GROUP/h.conf": "h: 1\n" };
+  for (let n = 0; n < 50; n++) files[`DEFAULT_GROUP/new-${n}.yaml`] = "n: 1\n";
+  const { page, dialog, close, put, choose, live } = await preview("race", { "a.yaml": "a: 1\n", "h.conf": "h: 1\n" }, files);
+  const posts = [];
+  page.on("request", (it) => it.method() === "POST" && posts.push(new URL(it.url()).pathname));
+  await choose();
+  await dialog.getByRole("row", { name: "h.conf" }).getByText("Identical").waitFor();
+  assert.equal(await dialog.getByLabel("Publish anyway").count(), 0);
+  await put("a.yaml", "a: 3\n");
+  await button(dialog, "Import and overwrite").click();
+  await dialog.getByText("A configuration changed after the preview.").waitFor();
+  assert.equal((await live("a.yaml")).content, "a: 3\n");
+  await confirm(dialog, "Import and overwrite");
+  await page.getByText("Imported into race: 52. Skipped: 0.").waitFor();
+  const steps = ["/quorate/v1/import/plan", "/quorate/v1/import"];
+  assert.deepEqual(posts, [...steps, ...steps]);
+  assert.equal((await live("h.conf")).type, "yaml");
+  await close();
+});
+
+test("the preview shows a policy's refusal, and masks a diff until it is revealed", async () => {
+  const { page, dialog, close, put, choose } = await preview(
+    "guarded",
+    { "db.yaml": "password: stored-secret\npool: 1\n" },
+    { "DEFAULT_GROUP/db.yaml": "password: other-secret\npool: 2\n" },
+  );
+  const rules = { groupName: "QUORATE", type: "json" };
+  await put("secrets.json", "{}", rules);
+  await put("policy.json", JSON.stringify({ rules: [{ group: "DEFAULT_GROUP", approvals: 1 }] }), rules);
+  await choose();
+  await dialog.getByText(/DEFAULT_GROUP\/db\.yaml: .*approval/).waitFor();
+  assert.ok(await button(dialog, "Import and overwrite").isDisabled());
+  await dialog.getByRole("row", { name: "db.yaml" }).getByRole("button").click();
+  const diff = page.getByRole("dialog", { name: "db.yaml" });
+  await diff.getByText("pool = 2").waitFor();
+  assert.equal(await diff.getByText("stored-secret").count(), 0);
+  await button(diff, "Reveal").click();
+  await diff.getByText("stored-secret").waitFor();
+  await close();
+});

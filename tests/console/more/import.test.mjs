@@ -41,7 +41,8 @@ async function preview(namespaceId, stored, files) {
   await button(page, "Import").click();
   const dialog = page.getByRole("dialog", { name: "Import into" });
   await dialog.getByLabel("Overwrite existing configurations").check();
-  const choose = () => dialog.getByLabel("ZIP").setInputFiles({ name: "a.zip", mimeType: "application/zip", buffer: zip(files) });
+  const choose = () =>
+    dialog.getByLabel("ZIP").setInputFiles({ name: "a.zip", mimeType: "application/zip", buffer: zip(files) });
   return { page, dialog, close, put, choose, live: (id) => world.live(id, { namespaceId }) };
 }
 
@@ -70,7 +71,8 @@ test("the preview names unlisted files, and a mistake needs the checkbox", async
 test("an import stops if a config changed after the preview, and costs one request per step", async () => {
   const files = { "DEFAULT_GROUP/a.yaml": "a: 2\n", "DEFAULT_GROUP/h.conf": "h: 1\n" };
   for (let n = 0; n < 50; n++) files[`DEFAULT_GROUP/new-${n}.yaml`] = "n: 1\n";
-  const { page, dialog, close, put, choose, live } = await preview("race", { "a.yaml": "a: 1\n", "h.conf": "h: 1\n" }, files);
+  const stored = { "a.yaml": "a: 1\n", "h.conf": "h: 1\n" };
+  const { page, dialog, close, put, choose, live } = await preview("race", stored, files);
   const posts = [];
   page.on("request", (it) => it.method() === "POST" && posts.push(new URL(it.url()).pathname));
   await choose();

@@ -6,7 +6,17 @@ import { t } from "../i18n.ts";
 import { type ErrorCode, translateError } from "./error_codes.ts";
 import type { Reject, UnknownFields } from "./exact.ts";
 import { deniedMessage } from "./forbidden.ts";
-import type { DownloadRoute, InputOf, JsonRoute, LinkRoute, Method, NacosRoute, ResponseOf, Schemas, UploadRoute } from "./schema.ts";
+import type {
+  DownloadRoute,
+  InputOf,
+  JsonRoute,
+  LinkRoute,
+  Method,
+  NacosRoute,
+  ResponseOf,
+  Schemas,
+  UploadRoute,
+} from "./schema.ts";
 
 type Value = string | number | boolean | undefined;
 

@@ -28,7 +28,8 @@ type JsonOf<Message> = Message extends { content: { "application/json": infer Bo
 
 export type JsonRoute<M extends Method> = Route<M, Responds<"application/json">>;
 export type DownloadRoute = Route<"GET", Responds<"application/octet-stream">>;
-export type UploadRoute = JsonRoute<"POST"> & Route<"POST", { requestBody: { content: { "application/zip": unknown } } }>;
+export type UploadRoute = JsonRoute<"POST"> &
+  Route<"POST", { requestBody: { content: { "application/zip": unknown } } }>;
 /** The routes that a link can open, because they require no parameters. */
 export type LinkRoute = Route<"GET", { parameters: { path?: never } }> &
   Exclude<keyof paths, Route<"GET", { parameters: { query: object } }>>;

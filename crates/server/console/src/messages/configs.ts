@@ -95,7 +95,10 @@ export const CONFIGS = {
   importSameContent: ["The content is identical.", "内容相同。"],
   unrecognized_unlisted: ["{name} is not imported: .metadata.yml does not list it.", "不导入 {name}：不在元数据中。"],
   unrecognized_missing: ["{name} is not imported: only .metadata.yml has it.", "不导入 {name}：缺少文件。"],
-  unrecognized_misplaced: ["{name} is not imported: its path is not GROUP/DATA-ID.", "不导入 {name}：路径应为“分组/Data ID”。"],
+  unrecognized_misplaced: [
+    "{name} is not imported: its path is not GROUP/DATA-ID.",
+    "不导入 {name}：路径应为“分组/Data ID”。",
+  ],
   unrecognized_system: ["{name} is not imported: it is a system file.", "不导入 {name}：系统文件。"],
   archiveFile: ["ZIP archive", "ZIP 文件"],
   plan_overwrite: ["Overwrite", "覆盖"],

@@ -28,7 +28,8 @@ function toRows({ plan, result }: ImportPlan): PlannedRow[] {
   const written = Object.entries(STATUSES).flatMap(([action, status]) =>
     plan.changes.filter((it) => it.action === action).map(({ group, id }) => ({ group, id, status })),
   );
-  return [...written, ...result.skipped.map(({ group, dataId }) => ({ group, id: dataId, status: "skipped" as const }))];
+  const skipped = result.skipped.map(({ group, dataId }) => ({ group, id: dataId, status: "skipped" as const }));
+  return [...written, ...skipped];
 }
 
 /** Shows what a file would change, also if the import skips it. */
@@ -92,7 +93,10 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
   const [accepted, setAccepted] = useState("");
   const [note, setNote] = useState("");
   const onConflict = isOverwriting ? "overwrite" : "skip";
-  const query = useQuery(async (signal) => file && planImport({ namespace, file, onConflict }, signal), [file, onConflict]);
+  const query = useQuery(
+    async (signal) => file && planImport({ namespace, file, onConflict }, signal),
+    [file, onConflict],
+  );
   const preview = query.error === undefined ? query.data : undefined;
   const changes = preview?.plan.changes ?? [];
   const created = changes.filter((it) => it.action === "create").length;

@@ -14,6 +14,7 @@ use crate::auth::fixture::AuthCluster;
 use crate::harness::{Client, Cluster, CommandOutput, Key, quorate_with};
 
 const MARKER: &str = "/quorate/v1/access/preview";
+const CURRENT_MARKER: &str = "/quorate/v1/configs/read";
 const SETTINGS: &str = "/quorate/v1/services/settings";
 const DOCUMENT: &str = "/quorate/v1/openapi.json";
 const UNSUPPORTED: &str = "needs 0.8.0 or later. Upgrade the cluster to 0.8.0 node by node first";
@@ -30,7 +31,7 @@ struct NodeScript {
 }
 
 const OLD: NodeScript =
-    NodeScript { lacks: &[MARKER, SETTINGS], blocks: &[], release: Some("0.7.0") };
+    NodeScript { lacks: &[MARKER, CURRENT_MARKER, SETTINGS], blocks: &[], release: Some("0.7.0") };
 
 /// A proxy that forwards requests without their headers and bodies, and responses without their headers.
 struct ScriptedNode {
@@ -112,7 +113,7 @@ async fn unsupported_server_receives_no_request_of_the_command() {
             assert!(error.contains(UNSUPPORTED) && error.lines().count() == 1, "{line}: {error}");
             assert!(!error.contains("cannot reach"), "{line}: {error}");
             let expected = [
-                format!("OPTIONS {MARKER}"),
+                format!("OPTIONS {CURRENT_MARKER}"),
                 format!("GET {DOCUMENT}"),
                 "GET /quorate/v1/cluster".to_owned(),
             ];
@@ -151,7 +152,8 @@ async fn unsupported_server_can_be_inspected_for_its_upgrade() {
 async fn supported_server_is_rejected_only_for_a_route_that_it_lacks() {
     let cluster = Cluster::start(1).await;
     let direct = format!("http://{}", cluster.client(0).address());
-    let script = NodeScript { lacks: &[SETTINGS], blocks: &[], release: Some("0.8.0") };
+    let script =
+        NodeScript { lacks: &[CURRENT_MARKER, SETTINGS], blocks: &[], release: Some("0.8.0") };
     let node = ScriptedNode::start(cluster.client(0), script).await;
     run(&direct, "service create s").await.expect_success();
     run(&node.url, "service list").await.expect_success();
@@ -163,7 +165,8 @@ async fn supported_server_is_rejected_only_for_a_route_that_it_lacks() {
     );
     assert!(error.contains(&expected), "{error}");
     assert!(node.take_requests().iter().all(|it| !it.contains(SETTINGS)));
-    run(&direct, update).await.expect_success();
+    run(&format!("{},{direct}", node.url), update).await.expect_success();
+    assert!(node.take_requests().iter().all(|it| !it.contains(SETTINGS)));
     for line in ["config get missing", "service update missing --protect-threshold 0.5"] {
         let error = run(&direct, line).await.expect_failure();
         assert!(error.contains("not found") && !error.contains("Upgrade"), "{error}");
@@ -176,7 +179,7 @@ async fn proxy_that_blocks_a_route_is_no_old_server_and_no_missing_resource() {
     let direct = format!("http://{}", cluster.client(0).address());
     run(&direct, "service create s").await.expect_success();
     let blocks = &[
-        (MARKER, 404),
+        (CURRENT_MARKER, 404),
         (DOCUMENT, 404),
         (SETTINGS, 404),
         ("/quorate/v1/gray/release", 404),
@@ -206,7 +209,11 @@ async fn node_that_cannot_be_checked_is_skipped() {
     assert!(error.contains("(503)") && !error.contains("outcome is unknown"), "{error}");
     let servers = format!("{},http://{}", busy.url, cluster.client(0).address());
     run(&servers, "service create s").await.expect_success();
-    assert!(busy.take_requests().iter().all(|it| it.ends_with(MARKER) || it.ends_with(DOCUMENT)));
+    assert!(
+        busy.take_requests()
+            .iter()
+            .all(|it| it.ends_with(CURRENT_MARKER) || it.ends_with(DOCUMENT))
+    );
 }
 
 #[tokio::test]
@@ -214,9 +221,10 @@ async fn skipped_node_does_not_hide_an_unknown_outcome() {
     let cluster = Cluster::start(1).await;
     let script = NodeScript { blocks: &[(DOCUMENT, 503)], ..OLD };
     let busy = ScriptedNode::start(cluster.client(0), script).await;
+    let old = ScriptedNode::start(cluster.client(0), OLD).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let servers = format!("{},http://{}", busy.url, listener.local_addr().unwrap());
-    // The second node passes the check, and closes the connection of the write.
+    let servers = format!("{},{},http://{}", busy.url, old.url, listener.local_addr().unwrap());
+    // The last node passes the check, and closes the connection of the write.
     let serve = async {
         let mut stream = BufReader::new(listener.accept().await.unwrap().0);
         let mut head = String::new();
@@ -238,6 +246,6 @@ async fn skipped_node_does_not_hide_an_unknown_outcome() {
 #[tokio::test]
 async fn current_node_confirms_its_release_without_credentials() {
     let guarded = AuthCluster::start(1).await;
-    let response = guarded.cluster.client(0).call("OPTIONS", MARKER).await.unwrap();
+    let response = guarded.cluster.client(0).call("OPTIONS", CURRENT_MARKER).await.unwrap();
     assert_eq!((response.status, response.header("allow")), (200, Some("POST, OPTIONS")));
 }

@@ -23,8 +23,27 @@ use crate::raft::upgrade::fixture::wait_for_floor;
 /// The node that CLI commands contact by default.
 const SERVER: &str = "server";
 
-/// The commands of this CLI that need a route that the last release lacks.
-const NEEDS_NEW_ROUTE: [&str; 2] = ["namespace unfreeze", "service update"];
+/// The commands for which this CLI may reject the last release. The server's own CLI then runs the
+/// step, whose recorded result shows that the rejected command has changed nothing.
+const NEEDS_NEW_ROUTE: [&str; 17] = [
+    "apply",
+    "config copy",
+    "config create",
+    "config delete",
+    "config diff",
+    "config edit",
+    "config export",
+    "config gray promote",
+    "config gray start",
+    "config import",
+    "config promote",
+    "config publish",
+    "config replace",
+    "config revert",
+    "config set",
+    "namespace unfreeze",
+    "service update",
+];
 
 /// The recorded steps whose default has changed, each with the arguments that keep its result.
 const CHANGED_DEFAULTS: [(&str, &str); 1] =
@@ -35,15 +54,6 @@ const CHANGED_DEFAULTS: [(&str, &str); 1] =
 pub(super) struct Binaries {
     pub(super) cli: String,
     pub(super) server: String,
-}
-
-impl Binaries {
-    /// Returns the CLI for a step. A command that needs a new route runs with the server's own CLI.
-    fn cli_for(&self, words: &[&str]) -> &str {
-        let step = words.join(" ");
-        let needs_new_route = NEEDS_NEW_ROUTE.into_iter().any(|command| step.starts_with(command));
-        if self.cli == QUORATE && needs_new_route { &self.server } else { &self.cli }
-    }
 }
 
 /// The nodes, listeners and variables of a replay.
@@ -151,7 +161,12 @@ impl Replay {
                 self.listeners.spawn(listen(self.nodes[SERVER].client(0).clone(), key));
             }
             ["SPAWN", ref command @ ..] => {
-                self.spawned = Some(self.command(command).stdout(Stdio::piped()).spawn().unwrap());
+                self.spawned = Some(
+                    self.command(&self.binaries.cli, command)
+                        .stdout(Stdio::piped())
+                        .spawn()
+                        .unwrap(),
+                );
             }
             ["SET", name, pointer] => {
                 let value = self.previous.pointer(pointer).expect("a field of the last output");
@@ -244,7 +259,18 @@ impl Replay {
             let (status, output) = (response.status.into(), parse(response.text()));
             return (StepResult { status, output }, String::new());
         }
-        let mut command = self.command(words);
+        let (result, stderr) = self.run_cli(&self.binaries.cli, words).await;
+        if !stderr.contains("is too old for this command") {
+            return (result, stderr);
+        }
+        let step = words.join(" ");
+        let is_listed = NEEDS_NEW_ROUTE.into_iter().any(|command| step.contains(command));
+        assert!(is_listed && self.binaries.server != QUORATE, "{step}: {stderr}");
+        self.run_cli(&self.binaries.server, words).await
+    }
+
+    async fn run_cli(&self, cli: &str, words: &[&str]) -> (StepResult, String) {
+        let mut command = self.command(cli, words);
         let done =
             within("the command to exit", READY_TIMEOUT * 3, command.output()).await.unwrap();
         let output = parse(&String::from_utf8_lossy(&done.stdout));
@@ -252,8 +278,8 @@ impl Replay {
         (result, String::from_utf8_lossy(&done.stderr).into_owned())
     }
 
-    fn command(&self, mut words: &[&str]) -> Command {
-        let mut command = Command::new(self.binaries.cli_for(words));
+    fn command(&self, cli: &str, mut words: &[&str]) -> Command {
+        let mut command = Command::new(cli);
         clear_quorate_env(command.as_std_mut());
         command.env("XDG_CONFIG_HOME", self.output.path()).stdin(Stdio::null()).kill_on_drop(true);
         while let Some((name, value)) = words[0].split_once('=') {

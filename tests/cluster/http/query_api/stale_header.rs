@@ -53,7 +53,10 @@ impl NativeRead {
             ("GET", _) => return String::new(),
             (_, "/configs/check") => json!({"type": "text", "content": "a"}),
             (_, "/configs/promotion") => json!({"source": config, "target": config}),
-            (_, "/configs/readers" | "/changes/reach") => json!({"configs": [config]}),
+            (_, "/configs/diffs") => json!({"pairs": [{"from": config, "to": config}]}),
+            (_, "/configs/read" | "/configs/readers" | "/changes/reach") => {
+                json!({"configs": [config]})
+            }
             (_, "/configs/replacement") => json!({"old": "a", "new": "b"}),
             (_, "/search") => json!({"text": "a"}),
             (_, "/policy/check") => json!({"content": "{}"}),

@@ -25,8 +25,9 @@ const SERVER: &str = "server";
 
 /// The commands for which this CLI may reject the last release. The server's own CLI then runs the
 /// step, whose recorded result shows that the rejected command has changed nothing.
-const NEEDS_NEW_ROUTE: [&str; 17] = [
+const NEEDS_NEW_ROUTE: [&str; 23] = [
     "apply",
+    "client show",
     "config copy",
     "config create",
     "config delete",
@@ -35,13 +36,18 @@ const NEEDS_NEW_ROUTE: [&str; 17] = [
     "config export",
     "config gray promote",
     "config gray start",
+    "config history",
     "config import",
     "config promote",
     "config publish",
     "config replace",
+    "config restore",
     "config revert",
+    "config search",
     "config set",
+    "config view",
     "namespace unfreeze",
+    "rollout show",
     "service update",
 ];
 

@@ -12,7 +12,7 @@ use quorate::domain::config::profile_pairs::ProfilePairs;
 use quorate::domain::operation::config_kind::ConfigKind;
 use serde::Serialize;
 
-use super::masked_diff::render;
+use super::masked_diff::{masking_query, render};
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::identity::Identity;
@@ -147,7 +147,7 @@ async fn list(
 
 /// Returns the unified diff of each pair, or "" if its configurations are equal.
 async fn differences(ctx: &CommandContext, pairs: &[[&ResourceName; 2]]) -> Result<Vec<String>> {
-    let path = format!("/quorate/v1/configs/diffs?mask=built-in&reveal={}", ctx.is_revealed);
+    let path = format!("/quorate/v1/configs/diffs?{}", masking_query(ctx.is_revealed));
     let mut texts = Vec::with_capacity(pairs.len());
     while let Some(rest @ [_, ..]) = pairs.get(texts.len()..) {
         let batch = rest.iter().take(MAX_BATCH_CONFIGS);

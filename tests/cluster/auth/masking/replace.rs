@@ -192,11 +192,8 @@ async fn replacement_follows_policies_and_is_never_split() {
     masked.store("dev/QUORATE/policy.json", r#"{"rules": [{"approvals": 1}]}"#).await;
     masked.cli("dev", "config set dev/k/a.yaml port=1 --rollout").await.expect_success();
     let command = format!("{COMMAND} -g k --force");
-    let texts = [
-        "dev/k/a.yaml: open rollout 2 keeps",
-        "rollout 2 conflicts",
-        "repeat the command with --request-approval",
-    ];
+    let texts =
+        ["dev/k/a.yaml: open rollout 2 keeps", "repeat the command with --request-approval"];
     masked.expect_output("dev", &format!("{command} --dry-run"), 1, &texts).await;
     masked.expect_output("dev", &command, 1, &texts).await;
     masked.expect_version("1").await;

@@ -218,7 +218,10 @@ async fn wrong_place_stops_every_command_unless_it_is_in_use() {
         let line = |data_id: &str| {
             format!("quorate config {verb} staging/{data_id} 'my configs/app.yaml' -n $NS")
         };
-        Attempt::forced(line(APP), APP, "namespace").assert_stops_until_corrected(&case).await;
+        let texts =
+            ["is a namespace ID", "staging/DEFAULT_GROUP/app.yaml"].map(str::to_owned).to_vec();
+        let corrected = line(APP).replace("staging/", "$NS/staging/");
+        Attempt { line: line(APP), texts, corrected }.assert_stops_until_corrected(&case).await;
         assert_eq!(case.admin.read("staging", APP).await.as_deref(), Some(NEW));
         case.run(&site.developer, &line(ADDED)).await.assert_succeeds();
     })

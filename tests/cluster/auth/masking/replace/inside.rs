@@ -26,7 +26,7 @@ async fn printed_flags_replace_embedded_password_in_one_change() {
     }
     let texts = ["would stay in 5 places", "add --inside 'hosts[0].dsn'\n"];
     let plan = masked.expect_output("dev", &format!("{COMMAND} --dry-run"), 1, &texts).await;
-    let flags = plan.stderr.lines().filter_map(|it| Some(it.split_once("to replace it, add ")?.1));
+    let flags = plan.stdout.lines().filter_map(|it| Some(it.split_once("to replace it, add ")?.1));
     let flags = Vec::from_iter(flags).join(" ").replace('\'', "");
     assert_eq!(flags.matches("--inside").count(), 5, "{plan:#?}");
 

@@ -129,13 +129,13 @@ impl GrayCommand {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let releases = Releases { ctx };
         let text = match self {
-            Self::Start { config, source, ips, tag, labels, data_key, .. } => {
+            Self::Start { config, source, ips, tag, labels, data_key, force, .. } => {
                 let rule = match (tag, labels) {
                     (Some(tag), _) => GrayTarget::Tag(tag),
                     (None, Some(labels)) => GrayTarget::Labels(labels),
                     (None, None) => GrayTarget::Ips(ips),
                 };
-                start(ctx, &config.resolve(ctx)?, &source, rule, data_key).await?
+                start(ctx, &config.resolve(ctx)?, &source, rule, data_key, force).await?
             }
             Self::List { config, limit } => {
                 releases.list(config.resolve(ctx)?, ctx.group(), limit.rows).await?
@@ -167,6 +167,7 @@ async fn start(
     source: &SourceArgs,
     rule: GrayTarget,
     data_key: Option<String>,
+    force: bool,
 ) -> Result<String> {
     ensure!(
         ctx.emergency.is_none(),
@@ -177,12 +178,13 @@ async fn start(
     let live = ctx.fetch_current(name).await?;
     let content = text_file::match_line_endings(&content, live.content());
     let content_type = live.type_to_send(name);
-    let change = publish(name, &content, &FileMetadata::default(), &live);
-    findings::check(ctx, &[change.into()], false).await?;
     if data_key.is_none() {
         live.check_keeps_data_key(name, Some(&content))?;
     }
     let data_key = data_key.as_deref().or(live.encrypted_data_key.as_deref()).unwrap_or_default();
+    let metadata =
+        FileMetadata { encrypted_data_key: Some(data_key.to_owned()), ..FileMetadata::default() };
+    findings::check(ctx, &[publish(name, &content, &metadata, &live).into()], force).await?;
     send_release(ctx, name, &rule, GrayDraft { content: &content, content_type, data_key }).await?;
     ctx.note_change(ReachRequest::Drafts(vec![text_draft(&name.into(), &content, "")]), false)
         .await;

@@ -11,14 +11,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::promotion::PromotionRequest;
 use quorate::codec::shell;
 use quorate::domain::config::masking::CIPHER_PREFIX;
-use quorate::domain::config::masking::view::PLACEHOLDER;
 use quorate::domain::config::promotion::plan::{
     KeyChangeKind, KeyRisk, KeySelection, PromotionObstacle, PromotionPlan,
 };
 use serde_json::json;
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
-use super::diff::masked_diff::render;
+use super::diff::masked_diff::{StoredSide, render};
 use super::diff::namespaces;
 use super::publishing;
 use crate::cli::applications::clients::config_not_found;
@@ -83,7 +82,8 @@ impl SourceTargetArgs {
         Ok(ComparedConfigs { from, to, source, target, plan })
     }
 
-    /// Publishes the change, if there is one. `summary` starts the text output.
+    /// Publishes the change, if there is one. `summary` starts the text output. The `diff` is not
+    /// that of the change's plan, which would lack the masking rules of the source.
     async fn submit(
         &self,
         ctx: &CommandContext,
@@ -110,6 +110,8 @@ impl SourceTargetArgs {
         let submission = Submission {
             flags: self.rollout.clone(),
             is_dry_run: self.dry_run,
+            force: self.force,
+            counts_listeners: self.dry_run,
             open,
             question: asks.then(|| Question::yes_or_no(preview, format!("publish {to}"))),
             ..Submission::default()
@@ -224,10 +226,6 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
     );
     let content = source.content().unwrap_or_default();
     let mut metadata = source.metadata();
-    ensure!(
-        !content.contains(PLACEHOLDER),
-        "cannot copy {from}: it has {PLACEHOLDER} instead of a real value"
-    );
     // An unset field, such as the data key, would keep the target's value.
     for field in metadata.fields_mut() {
         field.get_or_insert_default();
@@ -248,9 +246,13 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
         print_error(&format!("warning: {message}"));
     }
     warn_about_secrets(&plan);
-    let old = to.to_string();
-    let new = from.to_string();
-    let diff = ctx.local_diff(target.side(&to, &old), source.side(&from, &new)).await?;
+    let mut diff = String::new();
+    if args.common.dry_run || Question::is_asked(args.common.yes, false) {
+        let version = if target.content().is_some() { "current" } else { "absent" };
+        let before = StoredSide { name: &to, label: &to.to_string(), version };
+        let after = StoredSide { name: &from, label: &from.to_string(), version: "current" };
+        diff = ctx.stored_diff(before, after).await?;
+    }
     args.common.submit(ctx, &to, AtomicPlan::single(change, false), String::new(), &diff).await
 }
 

@@ -6,12 +6,14 @@ mod plan;
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
+use quorate::api::native_types::plan::PlanReport;
 use quorate::api::native_types::replacement::ReplacementRequest;
 use quorate::domain::reports::replacement::plan::{ReplacedConfig, ReplacementPlan};
 use serde_json::json;
 
 use self::args::ReplaceArgs;
-use super::{omissions, publishing};
+use self::plan::ReplacementRow;
+use super::publishing;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::submit::plan::{AtomicPlan, ChangePlan, PlannedBatch};
@@ -24,7 +26,6 @@ use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{plain_text, pluralize, print, print_error};
-use crate::terminal::screen;
 
 const OUTDATED: &str = "changed since the plan. Nothing was replaced; run the command again";
 
@@ -44,48 +45,59 @@ impl ReplaceArgs {
         let editable = check(namespace, &found);
         plan::warn(&request, &found, editable.is_ok() && !self.force);
         editable?;
-        if !self.force {
-            check_leftovers(&found)?;
-        }
+        let leftovers = plan::describe_leftovers(&found).filter(|_| !self.force);
+        let is_rehearsal = self.dry_run || leftovers.is_some();
+        let asks = Question::is_asked(self.yes, is_rehearsal);
+        self.check_key_names(&found, asks || is_rehearsal)?;
         let changes = changes(ctx, namespace, &found.configs).await?;
-        let rows = plan::rows(ctx, namespace, &found.configs).await?;
-        let asks = Question::is_asked(self.yes, self.dry_run);
-        if asks {
-            screen::write(std::io::stderr(), &plan::format(&rows))?;
-        } else if !ctx.is_json {
-            print(&plan::format(&rows));
+        let mut open = OpenRollouts::default();
+        if self.rollout.abort_rollouts {
+            let names: BTreeSet<_> = changes.iter().map(ConfigChange::name).collect();
+            open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
         }
-        let names: BTreeSet<_> = changes.iter().map(ConfigChange::name).collect();
-        let open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
-        let effect = if self.rollout.abort_rollouts { "is aborted" } else { "conflicts" };
-        omissions::warn(&open.omissions(&format!("{effect} if it differs from this one")));
         ctx.note_planned(&changes).await;
-        self.check_key_names(&found, asks)?;
         let count = changes.len();
         let action = format!("change {}", pluralize(count, "configuration"));
         let submission = Submission {
             flags: self.rollout,
-            is_dry_run: self.dry_run,
+            is_dry_run: is_rehearsal,
+            force: self.force,
+            // A diff would show the values.
+            counts_listeners: true,
             open,
             question: asks.then(|| Question::yes_or_no(String::new(), action)),
             undo: UndoOutput::Result,
             ..Submission::default()
         };
-        let mut plan =
-            ShownReplacement { request, shown: &found.configs, plan: AtomicPlan::new(changes) };
-        let output = report(ctx, count, submit(ctx, &mut plan, submission).await?);
-        add_json_fields(ctx, output, json!({"plan": rows, "unchanged": found.unchanged}))
+        let mut shown = ShownReplacement {
+            request,
+            found: &found,
+            force: self.force,
+            asks,
+            plan: AtomicPlan::new(changes),
+            rows: Vec::new(),
+            table: String::new(),
+        };
+        let mut submitted = submit(ctx, &mut shown, submission).await?;
+        if let (Submitted::Rehearsed(verdict), Some(text)) = (&mut submitted, leftovers) {
+            verdict.add_mistake(text, self.dry_run)?;
+        }
+        if ctx.is_json {
+            plan::add_applications(ctx, &mut shown.rows).await;
+        }
+        let output = report(ctx, count, submitted);
+        add_json_fields(ctx, output, json!({"plan": shown.rows, "unchanged": found.unchanged}))
     }
 
     /// Fails if unrelated keys may have the same value by chance, and no person reviews them.
-    fn check_key_names(&self, found: &ReplacementPlan, asks: bool) -> Result<()> {
+    fn check_key_names(&self, found: &ReplacementPlan, is_reviewed: bool) -> Result<()> {
         // The user has named the keys for `--inside`.
         let whole = found.configs.iter().flat_map(|it| &it.keys).filter(|it| !it.is_inside);
         let ids: BTreeSet<_> = whole.map(|it| &it.id).collect();
         if ids.len() > 1 && self.key.is_none() && !self.all {
             let text = format!("{} different keys have this value", ids.len());
             ensure!(
-                asks || self.dry_run,
+                is_reviewed,
                 "{text}: choose one with --key, or pass --all. Nothing was changed"
             );
             print_error(&format!(
@@ -121,8 +133,13 @@ fn report(ctx: &CommandContext, changes: usize, submitted: Submitted) -> Command
 /// A replacement, with the plan that the user has seen.
 struct ShownReplacement<'a> {
     request: ReplacementRequest,
-    shown: &'a [ReplacedConfig],
+    found: &'a ReplacementPlan,
+    force: bool,
+    /// Whether the table precedes a question, instead of the command's result.
+    asks: bool,
     plan: AtomicPlan,
+    rows: Vec<ReplacementRow>,
+    table: String,
 }
 
 impl ChangePlan for ShownReplacement<'_> {
@@ -130,16 +147,34 @@ impl ChangePlan for ShownReplacement<'_> {
         self.plan.batches()
     }
 
-    /// Compare-and-set alone would miss a further file that has received the old value.
+    fn review(&mut self, ctx: &CommandContext, planned: &PlanReport) -> Result<()> {
+        // The plan after an abort has the same keys.
+        if self.rows.is_empty() {
+            self.rows = plan::rows(&self.request.namespace, &self.found.configs, planned);
+            self.table = plan::format(&self.rows);
+            if !self.asks && !ctx.is_json {
+                print(&self.table);
+            }
+        }
+        Ok(())
+    }
+
+    fn preview(&self) -> &str {
+        &self.table
+    }
+
+    /// The write expects the versions of the changed files, and would miss a further place that has
+    /// received the old value.
     async fn refresh(&mut self, ctx: &CommandContext) -> Result<()> {
-        let Self { request, shown, .. } = self;
-        let current = plan::fetch(ctx, request).await?;
-        let mut all = shown.iter().chain(&current.configs);
-        if let Some(it) = all.find(|it| !shown.contains(it) || !current.configs.contains(it)) {
-            let name = ResourceName::new(&request.namespace, &it.group, &it.data_id);
+        let current = plan::fetch(ctx, &self.request).await?;
+        if let Some(it) = current.configs.iter().find(|it| !self.found.configs.contains(it)) {
+            let name = ResourceName::new(&self.request.namespace, &it.group, &it.data_id);
             bail!("{name} has {OUTDATED}");
         }
-        check(&request.namespace, &current)
+        if let Some(text) = plan::describe_leftovers(&current).filter(|_| !self.force) {
+            bail!("{text}\nNothing was changed.");
+        }
+        check(&self.request.namespace, &current)
     }
 
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
@@ -162,19 +197,6 @@ fn check(namespace: &str, found: &ReplacementPlan) -> Result<()> {
     Ok(())
 }
 
-/// Fails if a place would keep the old value, which breaks an application once that value is retired.
-fn check_leftovers(found: &ReplacementPlan) -> Result<()> {
-    let places = plan::leftovers(found);
-    ensure!(
-        places.is_empty(),
-        "the old value would stay in {}:\n  {}\nNothing was changed. Include them with --inside, \
-         edit them first, or pass --force to leave them unchanged",
-        pluralize(places.len(), "place"),
-        places.join("\n  ")
-    );
-    Ok(())
-}
-
 /// Returns the compare-and-set publishes, which keep each configuration's metadata.
 async fn changes(
     ctx: &CommandContext,
@@ -189,7 +211,6 @@ async fn changes(
         let current = stored.remove(&name).unwrap_or_default();
         ensure!(current.md5().as_ref() == Some(&config.md5), "{name} has {OUTDATED}");
         let change = publish(&name, &config.content, &FileMetadata::default(), &current);
-        let before = current.content().unwrap_or_default();
         changes.push(change.into());
     }
     Ok(changes)

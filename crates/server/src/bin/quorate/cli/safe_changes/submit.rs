@@ -44,6 +44,8 @@ pub(in crate::cli) struct Submission {
     pub(in crate::cli) force: bool,
     /// The diffs that the command shows. With any, the plan also counts the listeners.
     pub(in crate::cli) diffs: DiffScope,
+    /// Whether the plan counts the listeners even without diffs.
+    pub(in crate::cli) counts_listeners: bool,
     /// The open rollouts' changes to the configurations whose content the command determines.
     pub(in crate::cli) open: OpenRollouts,
     pub(in crate::cli) question: Option<Question>,
@@ -205,6 +207,7 @@ impl Submission {
             is_dry_run: self.is_dry_run,
             may_spare: aborted.is_none(),
             diffs: self.diffs,
+            counts_listeners: self.counts_listeners,
             is_thorough: self.is_dry_run
                 || self.question.is_some()
                 || self.aborts()

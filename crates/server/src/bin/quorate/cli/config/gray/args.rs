@@ -37,6 +37,9 @@ pub(in crate::cli) enum GrayCommand {
         /// Data key of content that is already encrypted, or '' to store plaintext without a key
         #[arg(long, value_name = "KEY")]
         data_key: Option<String>,
+        /// Start the release even if the content or its name has a mistake, such as a syntax error
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         note: NoteFlag,
     },
@@ -71,7 +74,8 @@ pub(in crate::cli) struct GrayPromoteArgs {
     /// Show the diff without promoting
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Promote even if the regular version has changed since the release started
+    /// Promote even if the regular version has changed since the release started, or the content has a
+    /// mistake such as a syntax error. Each of them becomes a warning
     #[arg(long)]
     pub(super) force: bool,
     #[command(flatten)]

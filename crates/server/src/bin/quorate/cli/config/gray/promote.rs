@@ -1,13 +1,14 @@
 //! Runs `quorate config gray promote`, which publishes a gray release to all clients.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use quorate::api::native_types::config::{ChangesResult, GrayBase, GrayWithContent, VersionAt};
+use quorate::api::native_types::plan::DiffScope;
 use quorate::codec::form::encoded;
 use serde_json::json;
 
 use super::args::GrayPromoteArgs;
 use super::{GRAY_LIST, Releases, stop};
-use crate::cli::safe_changes::submit::plan::AtomicPlan;
+use crate::cli::safe_changes::submit::plan::{AtomicPlan, ChangePlan as _};
 use crate::cli::safe_changes::submit::report::{DryRunText, Submitted, Verdict};
 use crate::cli::safe_changes::submit::{Submission, submit};
 use crate::client::change_request::{is_up_to_date, publish};
@@ -40,16 +41,7 @@ impl Releases<'_> {
         if let Some(reason) = refusal.take_if(|_| args.force) {
             print_error(&format!("warning: {reason}"));
         }
-        let refusal = refusal.map(|reason| format!("{reason}. {OVERWRITE_ADVICE}"));
-        let mut diff = String::new();
-        if args.dry_run || refusal.is_some() {
-            let title = name.to_string();
-            let before = live.side(name, &title);
-            diff = ctx.local_diff(before, before.with(&release_name, Some(content))).await?;
-        }
-        if let Some(reason) = refusal {
-            return self.report_refusal(args, &diff, reason);
-        }
+        let is_rehearsal = args.dry_run || refusal.is_some();
         let metadata = FileMetadata {
             encrypted_data_key: Some(release.encrypted_data_key.clone()),
             ..FileMetadata::default()
@@ -57,15 +49,25 @@ impl Releases<'_> {
         let is_published = is_up_to_date(content, &metadata, &live);
         // Stopping the release needs what a publish needs, so a dry run always checks the publish.
         let change = publish(name, content, &metadata, &live);
-        let mut plan = AtomicPlan::single(change, is_published && !args.dry_run);
+        let mut plan = AtomicPlan::single(change, is_published && !is_rehearsal);
+        plan.file = Some(release_name.clone());
         let submission = Submission {
-            is_dry_run: args.dry_run,
+            is_dry_run: is_rehearsal,
+            force: args.force,
+            diffs: if is_rehearsal { DiffScope::All } else { DiffScope::None },
             approval_advice: Some(APPROVAL_ADVICE.to_owned()),
             ..Submission::default()
         };
         let result = match submit(ctx, &mut plan, submission).await? {
-            Submitted::Rehearsed(verdict) => {
-                return Ok(self.report_dry_run(verdict, is_published, &release_name, &diff));
+            Submitted::Rehearsed(mut verdict) => {
+                let diff = plan.preview();
+                if let Some(reason) = refusal {
+                    if !args.dry_run && !ctx.is_json {
+                        print(diff);
+                    }
+                    verdict.add_mistake(format!("{reason}. {OVERWRITE_ADVICE}"), args.dry_run)?;
+                }
+                return Ok(self.report_dry_run(verdict, is_published, &release_name, diff));
             }
             Submitted::Written(written) => written.result(),
             Submitted::Unchanged | Submitted::Requested(_) => {
@@ -141,24 +143,5 @@ impl Releases<'_> {
             json: json!({"difference": diff}),
         };
         verdict.output(self.ctx, text)
-    }
-
-    /// Shows the diff of a promotion that would revert a later change.
-    fn report_refusal(
-        &self,
-        args: &GrayPromoteArgs,
-        diff: &str,
-        reason: String,
-    ) -> Result<CommandOutput> {
-        let ctx = self.ctx;
-        if !args.dry_run {
-            if !ctx.is_json {
-                print(diff);
-            }
-            bail!(reason);
-        }
-        let report = json!({"difference": diff, "refusal": reason});
-        let message = format!("{diff}dry run: the promotion would be rejected: {reason}\n");
-        Ok(CommandOutput { is_success: false, text: ctx.format_result(&report, message) })
     }
 }

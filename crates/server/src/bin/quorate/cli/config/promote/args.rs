@@ -61,6 +61,9 @@ pub(in crate::cli) struct SourceTargetArgs {
     /// Show the changes without publishing
     #[arg(long)]
     pub(super) dry_run: bool,
+    /// Publish even if the result or its name has a mistake, such as a syntax error
+    #[arg(long)]
+    pub(super) force: bool,
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(super) yes: bool,
@@ -133,6 +136,6 @@ pub(crate) struct CopyConfigArgs {
     #[command(flatten)]
     pub(in crate::cli) common: SourceTargetArgs,
     /// Replace an existing target, including its secrets
-    #[arg(long, alias = "force")]
+    #[arg(long)]
     pub(super) overwrite: bool,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
+use quorate::api::native_types::plan::PlanReport;
 use quorate::api::native_types::replacement::ReplacementRequest;
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
@@ -14,10 +15,10 @@ use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::client::change_request::{MAX_BATCH_BYTES, MAX_CHANGES};
 use crate::client::resource_name::ResourceName;
-use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
+use crate::terminal::output::{pluralize, print_error, row, table};
 
-/// Maximum number of applications in a row of the table.
-const MAX_APPLICATIONS: usize = 5;
+/// Maximum number of rows with the names of applications, which cost one request each.
+const MAX_NAMED_ROWS: usize = 10;
 
 /// Returns all pages of the plan. Fails if one is missing, so that no part of a plan is published.
 pub(super) async fn fetch(
@@ -53,14 +54,23 @@ pub(super) async fn fetch(
     }
 }
 
-/// Returns one line for each place that would keep the old value.
-pub(super) fn leftovers(plan: &ReplacementPlan) -> Vec<String> {
+/// Returns the mistake, if a place would keep the old value. Its application would fail once that
+/// value is retired.
+pub(super) fn describe_leftovers(plan: &ReplacementPlan) -> Option<String> {
     let places = plan.unchanged.iter().enumerate().filter(|(at, _)| !plan.unrelated.contains(at));
-    places.map(|(_, message)| message.replace('\n', "\\n")).collect()
+    let places: Vec<_> = places.map(|(_, message)| message.replace('\n', "\\n")).collect();
+    (!places.is_empty()).then(|| {
+        format!(
+            "the old value would stay in {}:\n  {}\nInclude them with --inside, edit them first, or \
+             pass --force to leave them unchanged",
+            pluralize(places.len(), "place"),
+            places.join("\n  ")
+        )
+    })
 }
 
-/// Prints what the plan leaves out. It omits the [`leftovers`] if the command `names_leftovers` in
-/// its error.
+/// Prints what the plan leaves out. With `names_leftovers`, the command's error has the places that
+/// keep the old value, so they are omitted here.
 pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan, names_leftovers: bool) {
     for (at, message) in plan.unchanged.iter().enumerate() {
         if !names_leftovers || plan.unrelated.contains(&at) {
@@ -91,55 +101,66 @@ pub(super) fn warn(request: &ReplacementRequest, plan: &ReplacementPlan, names_l
 /// One changed configuration, without any value.
 #[derive(Serialize)]
 pub(super) struct ReplacementRow {
+    #[serde(skip)]
+    config: ResourceName,
     name: String,
     keys: Vec<String>,
+    listeners: Option<usize>,
     /// The applications that listen to it, or null if they are unknown.
     applications: Option<BTreeSet<String>>,
 }
 
-pub(super) async fn rows(
-    ctx: &CommandContext,
+/// Joins the replaced keys with the plan of their publishes, which has the same order.
+pub(super) fn rows(
     namespace: &str,
     configs: &[ReplacedConfig],
-) -> Result<Vec<ReplacementRow>> {
-    let mut rows = Vec::new();
-    // Every further query would wait for the same node.
-    let mut has_silent_node = false;
-    for config in configs {
-        let name = ResourceName::new(namespace, &config.group, &config.data_id);
-        let mut applications = None;
-        if !has_silent_node {
-            let listeners = ctx.listeners(&name).await?;
-            has_silent_node = listeners.silent_nodes > 0;
-            let names = listeners.clients.iter().filter_map(|it| {
-                [&it.facts.application, &it.app, &it.address].into_iter().find(|it| !it.is_empty())
-            });
-            let mut names: BTreeSet<_> = names.cloned().collect();
-            let unlisted = listeners.total.saturating_sub(listeners.clients.len());
-            names.extend(
-                (unlisted > 0).then(|| format!("({})", pluralize(unlisted, "unlisted client"))),
-            );
-            applications = Some(names);
-        }
-        let keys = config.keys.iter().map(|it| it.key.clone()).collect();
-        rows.push(ReplacementRow { name: name.to_string(), keys, applications });
-    }
-    if has_silent_node {
+    planned: &PlanReport,
+) -> Vec<ReplacementRow> {
+    let is_complete = planned.silent_nodes == 0;
+    if !is_complete {
         print_error("warning: the list of listeners is incomplete, because a node did not respond");
     }
-    Ok(rows)
+    let describe = |(index, replaced): (usize, &ReplacedConfig)| {
+        let config = ResourceName::new(namespace, &replaced.group, &replaced.data_id);
+        let listeners = planned.changes.get(index).and_then(|it| it.listeners).map(|it| it.total);
+        ReplacementRow {
+            name: config.to_string(),
+            config,
+            keys: replaced.keys.iter().map(|it| it.key.clone()).collect(),
+            listeners,
+            applications: (is_complete && listeners == Some(0)).then(BTreeSet::new),
+        }
+    };
+    configs.iter().enumerate().map(describe).collect()
+}
+
+/// Names the applications in the first rows that have listeners. The change may have been made, so a
+/// failure only leaves them unknown.
+pub(super) async fn add_applications(ctx: &CommandContext, rows: &mut [ReplacementRow]) {
+    for row in rows.iter_mut().filter(|it| it.applications.is_none()).take(MAX_NAMED_ROWS) {
+        let Ok(listeners) = ctx.listeners(&row.config).await else { return };
+        let names = listeners.clients.iter().filter_map(|it| {
+            [&it.facts.application, &it.app, &it.address].into_iter().find(|it| !it.is_empty())
+        });
+        let mut names: BTreeSet<_> = names.cloned().collect();
+        let unlisted = listeners.total.saturating_sub(listeners.clients.len());
+        names.extend(
+            (unlisted > 0).then(|| format!("({})", pluralize(unlisted, "unlisted client"))),
+        );
+        row.applications = Some(names);
+        // Every further query would wait for the same node.
+        if listeners.silent_nodes > 0 {
+            return;
+        }
+    }
 }
 
 pub(super) fn format(rows: &[ReplacementRow]) -> String {
     let mut lines = vec![row(["CONFIGURATION", "KEY", "OLD", "NEW", "LISTENERS"])];
-    for ReplacementRow { name, keys, applications } in rows {
-        let listeners = applications.as_ref().map_or("unknown".to_owned(), |all| {
-            let more = all.len().saturating_sub(MAX_APPLICATIONS);
-            let names = all.iter().take(MAX_APPLICATIONS).cloned();
-            Vec::from_iter(names.chain((more > 0).then(|| format!("and {more} more")))).join(", ")
-        });
+    for ReplacementRow { name, keys, listeners, .. } in rows {
+        let listeners = listeners.map_or_else(|| "unknown".to_owned(), |count| count.to_string());
         lines.extend(
-            keys.iter().map(|key| row([name, key, PLACEHOLDER, PLACEHOLDER, or_dash(&listeners)])),
+            keys.iter().map(|key| row([name, key, PLACEHOLDER, PLACEHOLDER, listeners.as_str()])),
         );
     }
     table(&lines)

@@ -105,7 +105,7 @@ async fn fetch(ctx: &CommandContext, changes: &[ConfigChange]) -> Result<PlanRep
     let batch = &PlannedBatch::Configs(changes);
     let flags = &RolloutFlags::default();
     let request = BatchRequest { batch, flags, is_dry_run: true, attaches: false, expected: &[] };
-    Ok(request.plan(ctx, DiffScope::None).await?.into_inner().plan.unwrap_or_default())
+    Ok(request.plan(ctx, DiffScope::None, false).await?.into_inner().plan.unwrap_or_default())
 }
 
 fn report(ctx: &CommandContext, plan: &PlanReport, force: bool) -> Result<()> {

@@ -32,6 +32,7 @@ pub(super) struct Rehearsal<'a> {
     /// Whether a rollout that already has the changes is kept instead of aborted.
     pub(super) may_spare: bool,
     pub(super) diffs: DiffScope,
+    pub(super) counts_listeners: bool,
     /// Whether the routes that have no plan get a dry run. Otherwise the real request is their check.
     pub(super) is_thorough: bool,
 }
@@ -86,7 +87,7 @@ impl Rehearsal<'_> {
         request: &BatchRequest<'_>,
         verdict: &mut Verdict,
     ) -> Result<Vec<Refusal>> {
-        let result = request.plan(self.ctx, self.diffs).await?;
+        let result = request.plan(self.ctx, self.diffs, self.counts_listeners).await?;
         let plan = result.plan.clone().unwrap_or_default();
         let is_preview = self.is_dry_run && plan.refusals.iter().any(|it| it.status == 403);
         let mut refusals = Vec::new();

@@ -69,6 +69,20 @@ impl Verdict {
         }
     }
 
+    /// Adds a mistake that the command has recognized itself, and for which it has only rehearsed.
+    ///
+    /// # Errors
+    /// The user did not ask for a dry run. The error names all that `--force` would accept.
+    pub(in crate::cli) fn add_mistake(&mut self, text: String, is_dry_run: bool) -> Result<()> {
+        self.refusals.insert(0, Refusal::of_mistake(text));
+        if is_dry_run {
+            return Ok(());
+        }
+        let mistakes = self.refusals.iter().filter(|it| it.is_mistake());
+        let texts: Vec<_> = mistakes.map(Refusal::describe).collect();
+        bail!("{}\nNothing was changed.", texts.join("\n"))
+    }
+
     /// Fails with the first refusal, for a command whose output has no place for one.
     pub(in crate::cli) fn check(&self, noun: &str) -> Result<()> {
         let Some(refusal) = self.refusals.first() else { return Ok(()) };

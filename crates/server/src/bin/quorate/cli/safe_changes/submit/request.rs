@@ -152,9 +152,11 @@ impl BatchRequest<'_> {
         &self,
         ctx: &CommandContext,
         diffs: DiffScope,
+        counts_listeners: bool,
     ) -> Result<Received<ChangesResult>> {
         let (path, body) = self.direct(ctx);
         let parts = match diffs {
+            DiffScope::None if counts_listeners => "diffs=none",
             // A command that shows no diff shows no count, and need not wait for a slow node.
             DiffScope::None => "diffs=none&listeners=false",
             DiffScope::Existing => "diffs=existing",

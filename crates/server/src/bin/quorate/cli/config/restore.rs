@@ -40,6 +40,9 @@ use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, pretty_json, print, print_error};
 
+/// Maximum number of diffs that the server is asked for. Each takes a request.
+const MAX_STORED_DIFFS: usize = 20;
+
 /// The `--json` output.
 #[derive(Serialize)]
 struct RestoreOutput<'a> {
@@ -255,6 +258,7 @@ impl ConfigRestoreArgs {
         let revision = report.revision;
         let changed = changed.unwrap_or_default();
         print(&format!("restoring to {time}revision {revision}{changed}\n"));
+        let mut stored_diffs = 0;
         for row in &report.changes {
             let name = ResourceName::from(&row.name);
             let sign = match row.change.operation {
@@ -266,7 +270,19 @@ impl ConfigRestoreArgs {
                 [] => String::new(),
                 fields => format!(" ({})", fields.join(", ")),
             };
-            print(&format!("{sign} {name}{fields}\n{}", diff(ctx, plan, &name, row).await?));
+            print(&format!("{sign} {name}{fields}\n"));
+            let is_stored = !plan.versions.contains_key(&name);
+            stored_diffs += usize::from(is_stored);
+            if !is_stored || stored_diffs <= MAX_STORED_DIFFS {
+                print(&diff(ctx, plan, &name, row).await?);
+            }
+        }
+        if stored_diffs > MAX_STORED_DIFFS {
+            print(&format!(
+                "omitted {}; to see one, run: {}\n",
+                pluralize(stored_diffs - MAX_STORED_DIFFS, "diff"),
+                ctx.command(&format!("config diff NAME --revision {revision}"))
+            ));
         }
         let (dubbo, others): (Vec<_>, Vec<_>) =
             report.created_later.iter().partition(|name| is_published_by_dubbo(name.parts()));

@@ -50,6 +50,14 @@ pub(super) struct EarlierVersion {
     pub(super) time: u64,
 }
 
+/// A configuration whose last write on the server is not the one in the backup.
+struct DifferingConfig {
+    key: GroupKey,
+    /// Its revision on the server, or 0 if it does not exist there.
+    revision: u64,
+    past: Option<RestoredVersion>,
+}
+
 /// The server's configurations.
 type CurrentRows = BTreeMap<GroupKey, ConfigSummary>;
 
@@ -202,6 +210,7 @@ async fn compare(
     let rows = current_rows(ctx).await?;
     let mut keys = past.keys(scope.namespace.as_ref());
     keys.extend(rows.keys());
+    let mut differing = Vec::new();
     for key in keys.into_iter().filter(|key| scope.selects(key.parts())) {
         let row = rows.get(key);
         let version = past.version(key);
@@ -212,9 +221,10 @@ async fn compare(
         } else if row.is_some_and(|row| !row.is_readable()) {
             plan.report.omits_unreadable = true;
         } else {
-            plan.add(ctx, key, row, version, scope).await?;
+            differing.extend(plan.classify(key, row, version, scope));
         }
     }
+    plan.add(ctx, differing).await?;
     add_secrets(ctx, state, &plan).await?;
     plan.add_leftovers(ctx, &past, &rows, scope).await?;
     Ok(plan)
@@ -251,13 +261,15 @@ impl LoadedPlan {
         scope: &RestoreScope,
     ) -> Result<()> {
         let rows = current_rows(ctx).await?;
+        let mut differing = Vec::new();
         for unknown in std::mem::take(&mut self.report.unknown) {
             let key = to_key(&unknown.name)?;
             let Some(entry) = backup.state.config(&key) else {
                 self.report.unknown.push(unknown);
                 continue;
             };
-            self.add(ctx, &key, rows.get(&key), PastVersion::Current(entry.clone()), scope).await?;
+            let version = PastVersion::Current(entry.clone());
+            differing.extend(self.classify(&key, rows.get(&key), version, scope));
             let time = backup.state.header().time.0;
             self.earlier.push(EarlierVersion {
                 name: unknown.name,
@@ -265,6 +277,7 @@ impl LoadedPlan {
                 time,
             });
         }
+        self.add(ctx, differing).await?;
         add_secrets(ctx, &backup.state, self).await
     }
 
@@ -324,24 +337,24 @@ impl LoadedPlan {
         Ok(())
     }
 
-    async fn add(
+    /// Counts or reports a configuration, or returns it if it may have to be restored.
+    fn classify(
         &mut self,
-        ctx: &CommandContext,
         key: &GroupKey,
         row: Option<&ConfigSummary>,
         past: PastVersion,
         scope: &RestoreScope,
-    ) -> Result<()> {
+    ) -> Option<DifferingConfig> {
         let report = &mut self.report;
         let entry = match past {
             PastVersion::Unknown(reason) => {
                 report.unknown.push(UnknownRow { name: key.into(), reason });
-                return Ok(());
+                return None;
             }
-            PastVersion::Absent if row.is_none() => return Ok(()),
+            PastVersion::Absent if row.is_none() => return None,
             PastVersion::Absent if !scope.deletes(key.parts()) => {
                 report.created_later.push(key.into());
-                return Ok(());
+                return None;
             }
             PastVersion::Absent => None,
             PastVersion::Current(entry) | PastVersion::Stored { entry, .. } => Some(entry),
@@ -352,26 +365,35 @@ impl LoadedPlan {
             && row.md5 == Some(entry.md5().to_string())
         {
             report.unchanged += 1;
-            return Ok(());
+            return None;
         }
-        let name = ResourceName::new(key.namespace(), key.group(), key.data_id());
-        // If the configuration changes after it was listed, the server rejects the row's revision.
-        let current = match row {
-            Some(_) => Some(to_version(&ctx.fetch_existing(&name).await?.into_inner())),
-            None => None,
-        };
-        let past = entry.as_ref().map(Into::into);
         let revision = row.map_or(0, |row| row.revision);
-        if let Some(omission) = invalid_version(key, current.as_ref(), past.as_ref()) {
-            report.omissions.push(omission);
-            return Ok(());
-        }
-        match RestoreChange::between(current.as_ref(), revision, past.as_ref()) {
-            Some(change) => {
-                report.changes.push(RestoreRow { name: key.into(), change });
-                self.versions.insert(name, VersionPair { current, past });
+        Some(DifferingConfig { key: key.clone(), revision, past: entry.as_ref().map(Into::into) })
+    }
+
+    /// Reads the current versions in batches, and adds the changes.
+    async fn add(&mut self, ctx: &CommandContext, configs: Vec<DifferingConfig>) -> Result<()> {
+        let name_of =
+            |key: &GroupKey| ResourceName::new(key.namespace(), key.group(), key.data_id());
+        let existing = configs.iter().filter(|it| it.revision > 0).map(|it| name_of(&it.key));
+        // If a configuration changes after it was listed, the server rejects the listed revision.
+        let mut read = ctx.read_latest(&existing.collect::<Vec<_>>()).await?;
+        let report = &mut self.report;
+        for DifferingConfig { key, revision, past } in configs {
+            let name = name_of(&key);
+            let current = read.remove(&name).filter(|it| it.content().is_some());
+            let current = current.as_ref().map(to_version);
+            if let Some(omission) = invalid_version(&key, current.as_ref(), past.as_ref()) {
+                report.omissions.push(omission);
+                continue;
             }
-            None => report.unchanged += 1,
+            match RestoreChange::between(current.as_ref(), revision, past.as_ref()) {
+                Some(change) => {
+                    report.changes.push(RestoreRow { name: (&key).into(), change });
+                    self.versions.insert(name, VersionPair { current, past });
+                }
+                None => report.unchanged += 1,
+            }
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ mod dry_run_api;
 mod fixture;
 mod mistakes;
 mod printed_commands;
+mod rollback_plan;
 pub(crate) mod shell;
 mod table;
 mod undo;

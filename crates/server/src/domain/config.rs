@@ -9,7 +9,7 @@
 //!   bulk commands.
 //! - [`listeners`], [`listener_clients`], [`read_tracker`]: the clients that wait for a change.
 //! - [`list`], [`search`], [`content_search`], [`gray_list`]: lists and searches.
-//! - [`history`], [`key_history`], [`restore`]: earlier versions.
+//! - [`history`], [`key_history`], [`rollback`], [`restore`]: earlier versions.
 //! - [`masking`]: hides secrets. [`promotion`], [`profile_pairs`]: the plans between environments.
 //! - [`freezes`]: edits the freezes in a namespace's policy.
 //! - [`large_content`]: content that a gRPC client may be unable to receive.
@@ -45,6 +45,7 @@ pub mod registry_check;
 pub mod registry_gaps;
 pub(crate) mod request;
 pub mod restore;
+pub(crate) mod rollback;
 pub(crate) mod search;
 pub(crate) mod validation;
 pub(crate) mod write_report;

@@ -48,6 +48,8 @@ pub enum DiffScope {
     None,
     /// Updates and deletions.
     Existing,
+    /// The config of a plan that has no others.
+    Single,
     All,
 }
 
@@ -278,6 +280,7 @@ impl<'a> Planner<'a> {
             let is_requested = match options.diffs {
                 DiffScope::None => false,
                 DiffScope::Existing => stored.is_some(),
+                DiffScope::Single => self.items.len() == 1,
                 DiffScope::All => true,
             };
             let is_shown = if self.may_read(key) {

@@ -1,5 +1,8 @@
 //! Tests of `quorate config revert`.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -115,8 +118,13 @@ async fn to_revision_restores_what_get_prints() {
     assert_eq!(cli.run("config revert --id 1 --to-revision 1", "").await.code, Some(2));
 }
 
-/// Forwards connections to a node, and publishes `concurrent` to `key` just before each rollback.
-async fn publish_before_rollback(listener: TcpListener, node: Client, key: Key) {
+/// Forwards connections to a node, and calls `inspect` with the bytes of the requests before it
+/// forwards them.
+async fn forward<F: Future<Output = ()> + Send + 'static>(
+    listener: TcpListener,
+    node: Client,
+    inspect: impl Fn(String) -> F + Clone + Send + 'static,
+) {
     let mut connections = JoinSet::new();
     loop {
         let (client, _) = listener.accept().await.unwrap();
@@ -125,39 +133,106 @@ async fn publish_before_rollback(listener: TcpListener, node: Client, key: Key) 
         let (mut responses, mut to_server) = server.into_split();
         connections
             .spawn(async move { drop(tokio::io::copy(&mut responses, &mut to_client).await) });
-        let (node, key) = (node.clone(), key.clone());
+        let inspect = inspect.clone();
         connections.spawn(async move {
             let mut bytes = vec![0; 16 << 10];
             while let Ok(length @ 1..) = requests.read(&mut bytes).await {
-                if bytes[..length].starts_with(b"POST /quorate/v1/changes/rollback") {
-                    node.publish(&key, "concurrent").await.acknowledged();
-                }
+                let inspection = inspect(String::from_utf8_lossy(&bytes[..length]).into_owned());
+                inspection.await;
                 to_server.write_all(&bytes[..length]).await.unwrap();
             }
         });
     }
 }
 
+/// Returns a CLI whose requests go through [`forward`], and the task that runs it.
+async fn behind_proxy<F: Future<Output = ()> + Send + 'static>(
+    cluster: &Cluster,
+    inspect: impl Fn(String) -> F + Clone + Send + 'static,
+) -> (Cli, JoinSet<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    let mut proxy = JoinSet::new();
+    proxy.spawn(forward(listener, cluster.client(0).clone(), inspect));
+    (Cli { server, ..Cli::new(cluster) }, proxy)
+}
+
 #[tokio::test]
-async fn to_revision_keeps_concurrent_change_unless_forced() {
+async fn revert_and_restore_send_no_request_per_change() {
+    let cluster = Cluster::start(1).await;
+    cluster.wait_for_feature_level().await;
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&requests);
+    let (cli, _proxy) = behind_proxy(&cluster, move |text| {
+        counter.fetch_add(text.matches(" HTTP/1.1\r\n").count(), Ordering::Relaxed);
+        async {}
+    })
+    .await;
+    let count = async |line: String, expected: &str| {
+        requests.store(0, Ordering::Relaxed);
+        let output = cli.ok(&line).await;
+        assert!(output.contains(expected), "{line}: {output}");
+        requests.load(Ordering::Relaxed)
+    };
+    let mut reverts = Vec::new();
+    let mut restores = Vec::new();
+    for size in [1, 30, 999] {
+        let namespace = format!("n{size}");
+        let write = async |content: &str| {
+            let publish = |namespace: &str, number: usize| {
+                json!({"publish": {"namespace": namespace, "group": "G",
+                    "dataId": format!("c{number}"), "content": content}})
+            };
+            let mut changes: Vec<_> = (0..size).map(|number| publish(&namespace, number)).collect();
+            changes.push(publish("other", size));
+            let body = json!({"changes": changes}).to_string();
+            cluster.client(0).post_json("/quorate/v1/changes", &body).await.unwrap().revision()
+        };
+        let old = write("old").await;
+        let backup = format!("~/{namespace}.backup");
+        cli.ok(&format!("backup --out {backup}")).await;
+        let new = write("new").await;
+        let restore = format!("config restore -n {namespace} --dry-run");
+        let omitted = if size == 30 { "omitted 10 diffs" } else { "+old" };
+        restores.push([
+            count(format!("{restore} --to {old}"), omitted).await,
+            count(format!("{restore} --from {backup}"), "+old").await,
+        ]);
+        let revert = format!("config revert --revision {new} -n {namespace}");
+        reverts.push([
+            count(format!("{revert} --dry-run"), &format!("dry run: {size} config")).await,
+            count(revert, "skipping 1 configuration").await,
+        ]);
+        assert_eq!(cli.ok(&format!("config get {namespace}/G/c{}", size - 1)).await, "old");
+    }
+    assert!(reverts[0][1] >= 2 && reverts.iter().all(|it| *it == reverts[0]), "{reverts:?}");
+    // A restore from a backup also lists the namespace, in pages.
+    assert!(restores[2][0] == restores[1][0] && restores[2][1] < 30, "{restores:?}");
+}
+
+#[tokio::test]
+async fn to_revision_keeps_change_made_after_plan() {
     let cluster = Cluster::start(1).await;
     let (client, key) = (cluster.client(0), Key::new("a"));
     let first = client.publish(&key, "1").await.acknowledged();
     client.publish(&key, "2").await.acknowledged();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let server = format!("http://{}", listener.local_addr().unwrap());
-    let cli = Cli { server, ..Cli::new(&cluster) };
-    let mut proxy = JoinSet::new();
-    proxy.spawn(publish_before_rollback(listener, client.clone(), key.clone()));
+    let node = client.clone();
+    let (cli, _proxy) = behind_proxy(&cluster, move |text| {
+        let node = node.clone();
+        async move {
+            if text.starts_with("POST /quorate/v1/changes/rollback ") {
+                node.publish(&Key::new("a"), "concurrent").await.acknowledged();
+            }
+        }
+    })
+    .await;
 
     let line = format!("config revert G/a --to-revision {first}");
-    cli.fails(&line, "changed afterward").await;
+    cli.fails(&line, "changed after the plan was made").await;
     assert_eq!(client.read(&key).await.as_deref(), Some("concurrent"));
     client.remove(&key).await.acknowledged();
-    cli.fails(&line, "changed afterward").await;
+    cli.fails(&line, "changed after the plan was made").await;
     assert_eq!(client.read(&key).await.as_deref(), Some("concurrent"));
-    cli.ok(&format!("{line} --force")).await;
-    assert_eq!(client.read(&key).await.as_deref(), Some("1"));
 
     let whole = json!({"revision": first, "force": true, "expectedRevision": 1}).to_string();
     let response = client.post_json("/quorate/v1/changes/rollback", &whole).await.unwrap();
@@ -173,7 +248,8 @@ async fn rollback_never_shows_incomplete_plan() {
     let revision = apply(&admin, &["dev/G/x", "prod/G/x"], "new").await;
     let line = format!("config revert --revision {revision}");
     dev.fails(&format!("{line} --dry-run"), "cannot list all changes").await;
-    dev.fails(&format!("{line} -n dev"), "cannot list all changes").await;
+    let own = dev.ok(&format!("{line} -n dev --dry-run")).await;
+    assert!(own.contains("skipping 1 configuration") && !own.contains("prod"), "{own}");
     Cli::check(&dev.run(&line, "").await, 0, "configurations that you cannot read");
     admin.fails("config get prod/G/x", "not found").await;
 }
@@ -193,7 +269,7 @@ async fn rollback_on_terminal_does_only_what_was_confirmed() {
     let line = format!("config revert a --to-revision {first}");
     let (success, output) =
         on_terminal(&line, &cli.variables(), cli.publish("a", "3"), "y\n").await;
-    assert!(!success && output.contains("changed while waiting for confirmation"), "{output}");
+    assert!(!success && output.contains("changed after the plan was made"), "{output}");
     assert_eq!(cli.ok("config get a").await, "3");
 
     let (success, output) = on_terminal(&line, &cli.variables(), async {}, "y\n").await;

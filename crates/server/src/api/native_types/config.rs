@@ -448,6 +448,9 @@ pub struct ChangesResult {
     /// Warnings about that rollout, or about the pending rollouts that a change of the policy affects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Number of configs that a rollback leaves out, because they are outside its namespace and group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<usize>,
     /// Present in a dry run with plan=true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<PlanReport>,

@@ -28,6 +28,11 @@ pub struct PlanReport {
     pub expected: Vec<ExpectedVersion>,
     /// Number of nodes whose listeners are missing from the counts.
     pub silent_nodes: usize,
+    /// In a rollback, the number of configs outside the request's namespace and group.
+    pub skipped: usize,
+    /// In a rollback, the number of changed configs that the caller may not list. They are missing
+    /// from changes and expected.
+    pub hidden: usize,
 }
 
 /// An error that the real request would return.

@@ -1,4 +1,4 @@
-//! Lists and reads configuration history. The `atomic_changes` module performs rollbacks.
+//! Lists and reads configuration history. The `rollback` module performs rollbacks.
 //!
 //! History payloads are stored on disk, so [`read`] and [`content_after`] block.
 

@@ -22,7 +22,7 @@ use super::status::RolloutStatus;
 use super::storage::{self, StoredRollout};
 use super::update::{MAX_REACHED, RolloutUpdate, expected_policy};
 use crate::auth::{Action, Administer, Allowed, Caller, Review, Write};
-use crate::domain::config::atomic_changes::{self, RollbackTarget};
+use crate::domain::config::rollback::{self, RollbackTarget, UndoOptions};
 use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::propose::{
     WriteMode, compare_and_set, predict_reply, reply_to_result,
@@ -416,7 +416,7 @@ pub(super) async fn inverse_changes(
     context.authorize(action, &stored.rollout)?;
     context.plan(action, &stored, source, &[])?;
     let target = RollbackTarget::Revision(stored.phase_revision);
-    let records = atomic_changes::find(node, target, deadline).await?;
+    let records = rollback::find(node, target, deadline).await?;
     let records = if stored.rollout.is_granted_by_name(caller, Action::Write) {
         Allowed::unchecked(records)
     } else {
@@ -427,7 +427,8 @@ pub(super) async fn inverse_changes(
         id,
         reason: format!("{reason}; publish the previous content as a new change"),
     };
-    match atomic_changes::build_rollback(node, target, records, false, source).await {
+    let options = UndoOptions { target, force: false, skipped: 0, source };
+    match rollback::build(node, records, options).await {
         Ok(mut items) => {
             // A staged rollout creates configs at its start, so its last revision lacks them.
             if stored.rollout.creation_revision.is_some() {

@@ -46,6 +46,11 @@ pub(crate) async fn find(
     let origins = RolloutOrigins::find(&node.store().snapshot(), entries());
     let Some(stored) = entries().find_map(|entry| origins.of(entry)) else { return Ok(None) };
     let id = stored.rollout.id;
+    // The plan for a caller who may only read shows what a writer would get.
+    let writer = Caller::unrestricted();
+    let is_preview = stored.rollout.is_listed_for(caller)
+        && !items.iter().all(|item| caller.can_write(item.key()));
+    let caller = if is_preview { &writer } else { caller };
     let request = ActionRequest {
         id,
         action: RolloutAction::Revert,

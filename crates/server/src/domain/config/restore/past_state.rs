@@ -6,6 +6,7 @@
 //! argument for each rule.
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
@@ -97,8 +98,9 @@ impl PastVersion {
 pub struct PastState<'a> {
     state: &'a State,
     revision: Revision,
-    /// The revision after which no entry is missing from the history.
-    gapless_after: Revision,
+    /// The revision after which no entry is missing from the history. Finding it takes a scan, which
+    /// most lookups of one version do not need.
+    gapless_after: OnceLock<Revision>,
 }
 
 impl<'a> PastState<'a> {
@@ -115,7 +117,11 @@ impl<'a> PastState<'a> {
             RestoreTarget::Revision(revision) => check_revision(state, revision)?,
             RestoreTarget::Time(time) => resolve_time(state, time, now.max(state.header().time))?,
         };
-        Ok(Self { state, revision, gapless_after: gapless_after(state) })
+        Ok(Self { state, revision, gapless_after: OnceLock::new() })
+    }
+
+    fn gapless_after(&self) -> Revision {
+        *self.gapless_after.get_or_init(|| gapless_after(self.state))
     }
 
     /// Returns the state from which the past is reconstructed.
@@ -129,7 +135,7 @@ impl<'a> PastState<'a> {
 
     /// Returns the time of the last change at or before the target, unless it may have been trimmed.
     pub fn last_change(&self) -> Option<LogTime> {
-        let last = self.state.all_history().rfind(|entry| entry.revision <= self.revision);
+        let last = last_entry_at(self.state, self.revision);
         let next = self.state.history_after(self.revision).next();
         last.filter(|last| {
             last.revision == self.revision || next.is_none_or(|next| next.id == last.id + 1)
@@ -141,7 +147,7 @@ impl<'a> PastState<'a> {
     /// before it has left no trace.
     pub fn complete_from(&self, within: Option<&NamespaceId>) -> Revision {
         let loss = self.state.history_loss(|it| within.is_none_or(|id| id.as_str() == it));
-        loss.floor.revision.min(self.gapless_after)
+        loss.floor.revision.min(self.gapless_after())
     }
 
     /// Returns the keys that exist now or have a history entry after the target.
@@ -199,9 +205,9 @@ impl<'a> PastState<'a> {
                     && size_limit.is_none_or(|kept| count < kept)
             })
         };
-        self.revision >= self.gapless_after
-            || oldest.is_some_and(|oldest| oldest.revision <= self.revision)
+        oldest.is_some_and(|oldest| oldest.revision <= self.revision)
             || is_below_limits()
+            || self.revision >= self.gapless_after()
     }
 }
 
@@ -244,13 +250,19 @@ fn gapless_after(state: &State) -> Revision {
     if first.id == floor.id + 1 { floor.revision.min(first.revision) } else { first.revision }
 }
 
+/// Returns the newest history entry at or before a revision.
+fn last_entry_at(state: &State, revision: Revision) -> Option<&HistoryEntry> {
+    let next = state.history_after(revision).next().map_or(u64::MAX, |entry| entry.id);
+    state.history_before(next).next().map(|entry| &**entry)
+}
+
 fn check_revision(state: &State, target: Revision) -> Result<Revision, InvalidTarget> {
     let latest = state.header().revision;
     if target > latest {
         return Err(InvalidTarget::FutureRevision { target, latest });
     }
     // A restored cluster skips the revisions that the original one issued after the backup.
-    let last = state.all_history().rfind(|entry| entry.revision <= target);
+    let last = last_entry_at(state, target);
     let last = last.map_or(state.history_floor().revision, |entry| entry.revision);
     let next = state.history_after(target).next().map_or(latest, |entry| entry.revision);
     let is_skipped = target > last

@@ -53,8 +53,12 @@ pub(crate) fn options(
     if !is_dry_run {
         return Err(bad_request("plan=true requires dryRun in the body; nothing was changed"));
     }
-    let scopes =
-        [("all", DiffScope::All), ("existing", DiffScope::Existing), ("none", DiffScope::None)];
+    let scopes = [
+        ("all", DiffScope::All),
+        ("existing", DiffScope::Existing),
+        ("single", DiffScope::Single),
+        ("none", DiffScope::None),
+    ];
     Ok(Some(PlanOptions {
         diffs: parameters.choice("diffs", scopes)?,
         is_revealed: parameters.is_reveal()?,
@@ -93,6 +97,7 @@ pub(crate) async fn respond(
         policy: None,
         expected: versions.map(|(key, it)| ExpectedVersion::new(key.into(), it)).collect(),
         silent_nodes,
+        ..PlanReport::default()
     };
     let is_permitted = plan.refusals.is_empty();
     let mut result = ChangesResult {
@@ -247,8 +252,12 @@ pub(crate) mod docs {
                  suffices. The other parameters below apply to the plan.",
             )
             .default(false),
-            Param::choice("diffs", &["all", "existing", "none"], "The configs that get a diff")
-                .default("all"),
+            Param::choice(
+                "diffs",
+                &["all", "existing", "single", "none"],
+                "The configs that get a diff. With single, only a plan of one config has one.",
+            )
+            .default("all"),
             Param::flag("listeners", "Count the listeners on all nodes").default(true),
             Param::reveal(),
             Param::mask(),

@@ -25,15 +25,10 @@ use crate::terminal::text_file;
 
 /// The version that a history entry stores.
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct StoredVersion {
     pub(super) content: String,
     #[serde(rename = "type")]
     pub(super) content_type: Option<String>,
-    pub(super) app_name: Option<String>,
-    pub(super) encrypted_data_key: Option<String>,
-    /// The remaining metadata, as a JSON object in a string.
-    pub(super) ext_info: String,
 }
 
 impl StoredVersion {

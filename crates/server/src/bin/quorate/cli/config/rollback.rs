@@ -1,19 +1,16 @@
-//! `quorate config revert`: plans the undo and reports its result.
+//! `quorate config revert`: prints the server's plan for an undo, and reports its result.
 
 pub(super) mod args;
-mod plan;
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use quorate::api::native_types::config::ChangesResult;
-use quorate::domain::config::omissions::STAYS_ACTIVE;
-use serde::Deserialize;
+use anyhow::{Result, anyhow, bail, ensure};
+use quorate::api::native_types::config::{ChangesResult, ConfigName};
+use quorate::api::native_types::plan::{DiffScope, PlanReport, PlannedAction, PlannedConfig};
+use quorate::domain::config::omissions::{Omission, STAYS_ACTIVE};
 use serde_json::{Value, json};
 
 use self::args::{RollbackArgs, RollbackSelector};
-use self::plan::{RollbackAction, RollbackPlan, RollbackStep};
-use super::history::{StoredVersion, config_of};
 use super::omissions;
 use crate::cli::applications::reach::stored_draft;
 use crate::cli::context::{CommandContext, seen_namespaces};
@@ -22,74 +19,182 @@ use crate::cli::safe_changes::redelivery;
 use crate::cli::safe_changes::rollout::revert::RolloutRevert;
 use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch};
 use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput, add_json_fields};
-use crate::cli::safe_changes::submit::{Question, Submission, submit};
-use crate::client::change_request::{ConfigChange, ConfigPublish};
-use crate::client::config_metadata::FileMetadata;
+use crate::cli::safe_changes::submit::{Question, Submission, plan_text, submit};
+use crate::client::resource_name::ResourceName;
 use crate::client::response::{ServerError, is_not_found};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, plain_text, pluralize, print, print_error, row, table,
 };
 
-/// The explanation that an error gives when the server returns only some of a revision's history
-/// entries, or none.
-const MISSING_ENTRIES: &str = "the history has expired, or you lack read permission";
-
-/// A planned rollback, as it is sent.
-struct PlannedRollback<'a> {
+/// A rollback, and the server's plan for it.
+struct RollbackRun<'a> {
     args: &'a RollbackArgs,
-    plan: &'a RollbackPlan,
-    /// The changes of a partial revert. The rollback route reverts only whole revisions.
-    partial: Vec<ConfigChange>,
-    /// The table of the changes, unless the question has shown it.
+    asks: bool,
+    /// The target in words, such as "revision 13".
+    subject: String,
+    /// The request, or `None` once the plan has shown that there is nothing to do.
+    body: Option<Value>,
+    plan: PlanReport,
+    /// The table of the changes, unless the question shows it.
     listing: String,
+    /// The table, and the diff of a single change.
+    preview: String,
 }
 
-impl ChangePlan for PlannedRollback<'_> {
+impl ChangePlan for RollbackRun<'_> {
     fn batches(&self) -> Vec<PlannedBatch<'_>> {
-        let Self { args, plan, partial, .. } = self;
-        if plan.steps.is_empty() && plan.is_complete {
-            return Vec::new();
-        }
-        if !partial.is_empty() {
-            return vec![PlannedBatch::Configs(partial)];
-        }
-        let first = plan.steps.first();
-        let entry = first.map(|step| step.entry.id);
-        let body = match args.target() {
-            RollbackSelector::Revision(revision) => {
-                json!({"revision": revision, "force": args.force})
-            }
-            RollbackSelector::Entry(id) => json!({"history": id, "force": args.force}),
-            RollbackSelector::LastChange(_) => json!({"history": entry}),
-            RollbackSelector::Version { .. } if args.force => {
-                json!({"history": entry, "force": true})
-            }
-            // The server restores a version only with `force`, which turns its conflict check off.
-            RollbackSelector::Version { .. } => {
-                let current = first.and_then(|step| step.current.as_ref());
-                let revision = current.map_or(0, |current| current.revision);
-                json!({"history": entry, "force": true, "expectedRevision": revision})
-            }
+        let draft = |it: &PlannedConfig| {
+            stored_draft(&it.name, it.history_id.filter(|_| it.action != PlannedAction::Delete))
         };
-        let draft = |RollbackStep { entry, action, .. }: &RollbackStep| {
-            stored_draft(&entry.name, (*action != RollbackAction::Delete).then_some(entry.id))
-        };
-        let drafts = plan.steps.iter().filter(|_| plan.is_complete).map(draft).collect();
-        vec![PlannedBatch::Built { route: BuildingRoute::Rollback, body, drafts }]
+        let known = self.plan.changes.iter().filter(|_| self.plan.hidden == 0);
+        let drafts = known.map(draft).collect();
+        let batch = |body| PlannedBatch::Built { route: BuildingRoute::Rollback, body, drafts };
+        self.body.clone().map(batch).into_iter().collect()
+    }
+
+    fn review(&mut self, _ctx: &CommandContext, plan: &PlanReport) -> Result<()> {
+        self.check(plan)?;
+        self.preview = listing(plan);
+        self.listing = if self.asks { String::new() } else { self.preview.clone() };
+        for config in &plan.changes {
+            self.preview += &plan_text::diff(config, "current", "planned");
+        }
+        match plan.changes.first() {
+            None if plan.hidden == 0 => self.body = None,
+            // The name could select another entry by the time of the write.
+            Some(config) if self.args.name().is_some() => {
+                let force = self.args.restores();
+                self.body = Some(json!({"history": config.history_id, "force": force}));
+            }
+            Some(_) | None => {}
+        }
+        let releases =
+            plan.changes.iter().flat_map(|PlannedConfig { name, gray_releases, .. }| {
+                gray_releases.iter().map(move |it| Omission::gray(name.parts(), it, STAYS_ACTIVE))
+            });
+        omissions::warn(&releases.collect::<Vec<_>>());
+        self.plan.clone_from(plan);
+        Ok(())
+    }
+
+    fn preview(&self) -> &str {
+        &self.preview
+    }
+
+    fn action(&self) -> Option<String> {
+        Some(format!("change {}", self.count()))
     }
 
     fn preamble(&self) -> &str {
         &self.listing
     }
+}
 
-    async fn refresh(&mut self, ctx: &CommandContext) -> Result<()> {
+impl<'a> RollbackRun<'a> {
+    fn new(ctx: &CommandContext, args: &'a RollbackArgs, asks: bool) -> Result<Self> {
+        let limited = |field: &str, number: u64| {
+            json!({field: number, "force": args.force, "namespace": ctx.namespace,
+                "group": ctx.group()})
+        };
+        // As in every command, a NAME with its own namespace or group overrides -n and -g.
+        let (subject, body) = match args.target() {
+            RollbackSelector::LastChange(name) => {
+                let name = ctx.name(name)?;
+                (format!("the last change to {name}"), json!({"config": ConfigName::from(&name)}))
+            }
+            RollbackSelector::Version { name, revision } => {
+                let name = ctx.name(name)?;
+                let body = json!({"config": ConfigName::from(&name), "toRevision": revision});
+                (format!("{name} as of revision {revision}"), body)
+            }
+            RollbackSelector::Entry(id) => (format!("history entry {id}"), limited("history", id)),
+            RollbackSelector::Revision(revision) => {
+                (format!("revision {revision}"), limited("revision", revision))
+            }
+        };
+        let plan = PlanReport::default();
+        let listing = String::new();
+        Ok(Self { args, asks, subject, body: Some(body), plan, listing, preview: String::new() })
+    }
+
+    fn count(&self) -> String {
+        pluralize(self.plan.changes.len(), "configuration")
+    }
+
+    /// Fails if the plan must be shown but is incomplete, or if it has conflicts and is not forced.
+    fn check(&self, plan: &PlanReport) -> Result<()> {
+        let Self { args, subject, .. } = self;
         ensure!(
-            RollbackPlan::build(ctx, self.args).await? == *self.plan,
-            "canceled: a configuration changed while waiting for confirmation. Run the \
-             command again to see the new plan"
+            plan.hidden == 0 || !(self.asks || args.dry_run),
+            "cannot list all changes of {subject}: you lack read permission on {}",
+            pluralize(plan.hidden, "configuration")
         );
-        Ok(())
+        let is_locked = plan.refusals.first().is_some_and(|it| it.code == "in_rollout");
+        let conflicts = plan.changes.iter().filter(|it| it.is_conflict);
+        let mut names: Vec<_> = conflicts.map(|it| name_of(it).to_string()).collect();
+        let has_hidden_conflict =
+            plan.hidden > 0 && plan.refusals.first().is_some_and(|it| it.code == "conflict");
+        if names.is_empty() && has_hidden_conflict {
+            names.push("a configuration".to_owned());
+        }
+        // `--force` would not help against a lock, so its error takes precedence.
+        if names.is_empty() || args.force || is_locked {
+            return Ok(());
+        }
+        let advice = match args.target() {
+            RollbackSelector::Revision(_) => "Use --force to overwrite the later changes",
+            RollbackSelector::Entry(_) => "Use --force to restore the content stored in the entry",
+            RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
+                "Check `quorate config history` and try again"
+            }
+        };
+        bail!("cannot revert {subject}: {} changed afterward. {advice}", names.join(", "))
+    }
+
+    /// Words the errors of the rollback route for this command.
+    fn explain(&self, ctx: &CommandContext, error: anyhow::Error) -> anyhow::Error {
+        let Some(rejection) = ServerError::of(&error) else { return error };
+        let subject = &self.subject;
+        if is_not_found(&error) {
+            let name = self.args.name().and_then(|name| ctx.name(name).ok());
+            let namespace = name.map(|name| name.namespace).or_else(|| ctx.namespace.clone());
+            namespace.iter().for_each(|id| seen_namespaces::note(id));
+            return match rejection.detail("kind") {
+                Some(_) => anyhow!(rejection.message.clone()),
+                None => anyhow!(
+                    "cannot revert {subject}: its changes are not in the history, or only some of \
+                     them are. Check the number with `quorate config history`"
+                ),
+            };
+        }
+        let codes = ["conflict", "already_exists", "not_found"];
+        let is_outdated = codes.contains(&rejection.code.as_str())
+            && rejection.change.is_some()
+            && rejection.detail("rollout").is_none();
+        if !is_outdated {
+            return error;
+        }
+        anyhow!(
+            "a configuration changed after the plan was made. Nothing was reverted. Run the command \
+             again to see the new plan"
+        )
+    }
+
+    /// Prints the warnings about a rollback that was made, and returns its last line.
+    fn summarize(&self, ctx: &CommandContext, result: &ChangesResult) -> String {
+        if self.plan.hidden > 0 {
+            print_error("warning: the command also changed configurations that you cannot read");
+        }
+        omissions::warn(&result.omissions);
+        if !result.restart_addresses.is_empty() {
+            let clients = escape_control_chars(&result.restart_addresses.join(", "));
+            let advice = redelivery::advice(ctx, result.redelivery);
+            let text = format!("These clients may need a restart: {clients}.\n{advice}");
+            print_error(text.trim_end());
+        }
+        let verb = if self.args.restores() { "rolled back to" } else { "reverted" };
+        format!("{verb} {}; the new revision is {}\n", self.subject, plain_text(&result.revision))
     }
 }
 
@@ -117,66 +222,55 @@ impl RollbackArgs {
             );
             return RolloutRevert { id, is_dry_run: self.dry_run, asks }.perform(ctx).await;
         }
-        let plan = RollbackPlan::build(ctx, &self).await?;
-        let mut submission = Submission {
+        let mut run = RollbackRun::new(ctx, &self, asks)?;
+        // A version that is already current has no plan, so nothing else reports its rollouts.
+        let version = match self.target() {
+            RollbackSelector::Version { name, .. } => {
+                let name = ctx.name(name)?;
+                Some((OpenRollouts::for_config(ctx, &name).await?, name))
+            }
+            RollbackSelector::LastChange(_)
+            | RollbackSelector::Entry(_)
+            | RollbackSelector::Revision(_) => None,
+        };
+        let shows_diff = asks || self.dry_run && !ctx.is_json;
+        let submission = Submission {
             flags: (&self.approval).into(),
             is_dry_run: self.dry_run,
+            diffs: if shows_diff { DiffScope::Single } else { DiffScope::None },
+            question: asks.then(|| Question::yes_or_no(String::new(), String::new())),
             ..Submission::default()
         };
-        let mut names: BTreeSet<_> = plan.steps.iter().map(|it| config_of(&it.entry)).collect();
-        // The server reports a lock last, but the user probably wants to undo that rollout, which
-        // the history does not have yet. A request for approval may attach to its own rollout.
-        if !names.is_empty() && !submission.flags.request_approval {
-            OpenRollouts::load(ctx).await?.check_unlocked(ctx, &names)?;
-        }
-        self.check(ctx, &plan, asks)?;
-        if let (RollbackSelector::Version { name, .. }, true) = (self.target(), names.is_empty()) {
-            let name = ctx.name(name)?;
-            submission.open = OpenRollouts::for_config(ctx, &name).await?;
-            names.insert(name);
-        }
-        if !names.is_empty() {
-            omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |name| names.contains(name)).await?);
-        }
-        let preview = if asks || self.dry_run { preview(ctx, &plan).await? } else { String::new() };
-        let count = pluralize(plan.steps.len(), "configuration");
-        submission.question =
-            asks.then(|| Question::yes_or_no(preview.clone(), format!("change {count}")));
-        let mut partial = Vec::new();
-        for step in plan.steps.iter().filter(|_| !plan.skipped.is_empty()) {
-            partial.push(change(ctx, step).await?);
-        }
-        let listing = if asks { String::new() } else { listing(&plan) };
-        let mut request = PlannedRollback { args: &self, plan: &plan, partial, listing };
-        let submitted = submit(ctx, &mut request, submission).await;
-        let output = match submitted.map_err(|error| self.explain(&plan, error))? {
+        let submitted = submit(ctx, &mut run, submission).await;
+        let output = match submitted.map_err(|error| run.explain(ctx, error))? {
             Submitted::Requested(requested) => requested.output,
             Submitted::Unchanged => {
-                let text = format!("nothing to do: the content already matches {}\n", plan.subject);
+                if let Some((open, name)) = version {
+                    open.check(ctx, &BTreeSet::new())?;
+                    omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |it| *it == name).await?);
+                }
+                let text = format!("nothing to do: the content already matches {}\n", run.subject);
                 ctx.format_result(&ChangesResult::default(), text).into()
             }
             Submitted::Rehearsed(verdict) => {
-                let text = format!("{preview}dry run: {count} would change\n");
+                let text = format!("{}dry run: {} would change\n", run.preview, run.count());
                 verdict
                     .check("revert")
-                    .inspect_err(|_| print(if ctx.is_json { "" } else { &preview }))?;
+                    .inspect_err(|_| print(if ctx.is_json { "" } else { &run.preview }))?;
                 ctx.format_result(&ChangesResult::default(), text).into()
             }
             Submitted::Written(written) => {
                 let result = written.result();
-                let text = request.listing + &self.summarize(ctx, &plan, &result);
+                let text = format!("{}{}", run.listing, run.summarize(ctx, &result));
                 ctx.format_result(&result, text).into()
             }
         };
-        let step = |step: &RollbackStep| {
-            json!({"name": config_of(&step.entry).to_string(), "action": step.action.as_str(),
-                "overwritesLaterChange": step.is_conflict})
+        let step = |config: &PlannedConfig| {
+            json!({"name": name_of(config).to_string(), "action": action_of(config),
+                "overwritesLaterChange": config.is_conflict})
         };
-        add_json_fields(
-            ctx,
-            output,
-            json!({"plan": plan.steps.iter().map(step).collect::<Value>()}),
-        )
+        let steps: Value = run.plan.changes.iter().map(step).collect();
+        add_json_fields(ctx, output, json!({"plan": steps}))
     }
 
     async fn redeliver(&self, ctx: &CommandContext, revision: u64) -> Result<CommandOutput> {
@@ -195,42 +289,6 @@ impl RollbackArgs {
         Ok(ctx.format_result(&result, text).into())
     }
 
-    /// Prints the warnings about a rollback that was made, and returns its last line.
-    fn summarize(
-        &self,
-        ctx: &CommandContext,
-        plan: &RollbackPlan,
-        result: &ChangesResult,
-    ) -> String {
-        if !plan.is_complete {
-            print_error("warning: the command also changed configurations that you cannot read");
-        }
-        omissions::warn(&result.omissions);
-        if !result.restart_addresses.is_empty() {
-            let clients = escape_control_chars(&result.restart_addresses.join(", "));
-            let advice = redelivery::advice(ctx, result.redelivery);
-            let text = format!("These clients may need a restart: {clients}.\n{advice}");
-            print_error(text.trim_end());
-        }
-        let verb = if self.restores() { "rolled back to" } else { "reverted" };
-        format!("{verb} {}; the new revision is {}\n", plan.subject, plain_text(&result.revision))
-    }
-
-    /// Replaces the errors of the rollback route that name its fields instead of this command's flags.
-    fn explain(&self, plan: &RollbackPlan, error: anyhow::Error) -> anyhow::Error {
-        let Some(ServerError { status, code, change, .. }) = ServerError::of(&error) else {
-            return error;
-        };
-        let is_changed = matches!(code.as_str(), "conflict" | "already_exists" | "not_found");
-        match status {
-            404 if is_not_found(&error) => anyhow!(not_found(&plan.subject)),
-            409 if is_changed && change.is_some() => {
-                anyhow!(self.conflict(&plan.subject, "a configuration"))
-            }
-            _ => error,
-        }
-    }
-
     /// Returns true if the rollback publishes the content stored in a history entry instead of
     /// undoing the entry's change. The two differ for a creation, which is undone by a deletion.
     /// The server does this for a forced rollback of a single entry.
@@ -241,121 +299,30 @@ impl RollbackArgs {
             RollbackSelector::LastChange(_) | RollbackSelector::Revision(_) => false,
         }
     }
-
-    /// Fails if the plan is incomplete but must be shown or filtered, if it changes nothing in the
-    /// selected namespace and group, or if it has conflicts and is not forced.
-    fn check(&self, ctx: &CommandContext, plan: &RollbackPlan, should_prompt: bool) -> Result<()> {
-        let subject = &plan.subject;
-        let scope = [("namespace", ctx.namespace.as_deref()), ("group", ctx.group())];
-        let scope =
-            scope.iter().filter_map(|(kind, it)| Some(format!("{kind} {:?}", it.as_ref()?)));
-        let scope = scope.collect::<Vec<_>>().join(", ");
-        // An incomplete plan is an error only if it must be shown or filtered. This lets a script
-        // that cannot read the history still roll back, and the server checks for conflicts.
-        if !plan.is_complete && (should_prompt || self.dry_run || !scope.is_empty()) {
-            ensure!(!plan.steps.is_empty() || !plan.skipped.is_empty(), not_found(subject));
-            bail!(
-                "cannot list all changes of {subject}: {MISSING_ENTRIES}. Revert single changes with --id"
-            );
-        }
-        if let (Some(other), true) = (plan.skipped.first(), plan.steps.is_empty()) {
-            ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
-            bail!(
-                "{subject} changed nothing in {scope}. It changed {} elsewhere, such as {other}. Nothing was reverted",
-                pluralize(plan.skipped.len(), "configuration")
-            );
-        }
-        let conflicts = plan.steps.iter().filter(|step| step.is_conflict);
-        let conflicts: Vec<_> = conflicts.map(|step| config_of(&step.entry).to_string()).collect();
-        ensure!(conflicts.is_empty() || self.force, self.conflict(subject, &conflicts.join(", ")));
-        Ok(())
-    }
-
-    fn conflict(&self, subject: &str, changed: &str) -> String {
-        let advice = match self.target() {
-            RollbackSelector::Revision(_) => "Use --force to overwrite the later changes",
-            RollbackSelector::Entry(_) => "Use --force to restore the content stored in the entry",
-            RollbackSelector::LastChange(_) | RollbackSelector::Version { .. } => {
-                "Check `quorate config history` and try again"
-            }
-        };
-        let verb = if self.restores() { "roll back to" } else { "revert" };
-        format!("cannot {verb} {subject}: {changed} changed afterward. {advice}")
-    }
 }
 
-fn not_found(subject: &str) -> String {
-    format!(
-        "cannot revert {subject}: its changes are not in the history. Check the number with \
-         `quorate config history`; otherwise {MISSING_ENTRIES}"
-    )
+fn name_of(config: &PlannedConfig) -> ResourceName {
+    ResourceName::from(&config.name)
+}
+
+const fn action_of(config: &PlannedConfig) -> &'static str {
+    match config.action {
+        PlannedAction::Update | PlannedAction::Unchanged => "restore",
+        PlannedAction::Create => "recreate",
+        PlannedAction::Delete => "delete",
+    }
 }
 
 /// Returns the table of affected configurations.
-fn listing(plan: &RollbackPlan) -> String {
-    let line = |step: &RollbackStep| {
-        let note = if step.is_conflict { "(overwrites a later change)" } else { "" };
-        row([step.action.as_str(), &config_of(&step.entry).to_string(), note])
+fn listing(plan: &PlanReport) -> String {
+    let line = |config: &PlannedConfig| {
+        let note = if config.is_conflict { "(overwrites a later change)" } else { "" };
+        row([action_of(config), &name_of(config).to_string(), note])
     };
-    let mut listed = table(&plan.steps.iter().map(line).collect::<Vec<_>>());
-    if !plan.skipped.is_empty() {
-        let count = pluralize(plan.skipped.len(), "configuration");
+    let mut listed = table(&plan.changes.iter().map(line).collect::<Vec<_>>());
+    if plan.skipped > 0 {
+        let count = pluralize(plan.skipped, "configuration");
         listed.push_str(&format!("skipping {count} outside the selected namespace or group\n"));
     }
     listed
-}
-
-/// Returns the diff of a plan that affects one configuration, and "" for larger plans.
-async fn diff(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
-    let [step] = &plan.steps[..] else { return Ok(String::new()) };
-    let name = config_of(&step.entry);
-    let live = ctx.fetch_current(&name).await?;
-    let stored = match step.action {
-        RollbackAction::Delete => None,
-        RollbackAction::Restore | RollbackAction::Recreate => {
-            Some(StoredVersion::read(ctx, &step.entry).await?)
-        }
-    };
-    let before = live.side(&name, "current");
-    let label = "planned";
-    let after = stored.as_ref().map_or(before.with(label, None), |it| it.side(&name, label));
-    ctx.local_diff(before, after).await
-}
-
-async fn preview(ctx: &CommandContext, plan: &RollbackPlan) -> Result<String> {
-    Ok(format!("{}{}", listing(plan), diff(ctx, plan).await?))
-}
-
-/// The metadata in the `extInfo` field of a history entry.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct StoredMetadata {
-    config_tags: String,
-    c_desc: String,
-    c_use: String,
-    effect: String,
-    c_schema: String,
-}
-
-/// Builds the compare-and-set change that carries out `step`.
-async fn change(ctx: &CommandContext, step: &RollbackStep) -> Result<ConfigChange> {
-    let name = config_of(&step.entry);
-    let md5 = step.current.as_ref().map(|current| current.md5.clone());
-    if step.action == RollbackAction::Delete {
-        return Ok(ConfigChange::remove(&name, md5));
-    }
-    let stored = StoredVersion::read(ctx, &step.entry).await?;
-    let metadata: StoredMetadata = serde_json::from_str(&stored.ext_info)
-        .with_context(|| format!("cannot read history entry {} of {name}", step.entry.id))?;
-    let metadata = FileMetadata {
-        content_type: stored.content_type,
-        description: Some(metadata.c_desc),
-        tags: Some(metadata.config_tags),
-        app: stored.app_name,
-        r#use: Some(metadata.c_use),
-        effect: Some(metadata.effect),
-        schema: Some(metadata.c_schema),
-        encrypted_data_key: stored.encrypted_data_key,
-    };
-    Ok(ConfigPublish::new(&name, stored.content, metadata, md5).into())
 }

@@ -92,28 +92,6 @@ impl OpenRollouts {
             .collect()
     }
 
-    /// Returns the ID of the rollout that has locked a configuration.
-    fn lock_on(&self, name: &ResourceName) -> Option<u64> {
-        let is_lock =
-            |row: &&OpenChangeRow| row.state.is_active() && row.name.parts() == name.parts();
-        Some(self.rows.iter().find(is_lock)?.rollout)
-    }
-
-    /// Fails if a rollout has locked one of the configurations that a revert would change.
-    pub(in crate::cli) fn check_unlocked(
-        &self,
-        ctx: &CommandContext,
-        names: &BTreeSet<ResourceName>,
-    ) -> Result<()> {
-        let lock = names.iter().find_map(|name| Some((name, self.lock_on(name)?)));
-        let Some((name, id)) = lock else { return Ok(()) };
-        bail!(
-            "config {name} is locked by rollout {id}, which has not completed. Nothing was \
-             changed. To roll back that rollout's change, run `{}`",
-            ctx.command(&format!("rollout abort {id}"))
-        )
-    }
-
     /// Returns the ID of the started rollout that has created a configuration, and that deletes it if
     /// it is rolled back.
     pub(in crate::cli) fn creator_of(&self, name: &ResourceName) -> Option<u64> {
@@ -123,7 +101,7 @@ impl OpenRollouts {
     /// Fails if a rollout would go on regardless of a write to the configurations in `changed`. The
     /// server deals with the other rollouts: it attaches to one or rejects the write, or the write
     /// makes a pending one end as conflicted.
-    pub(super) fn check(
+    pub(in crate::cli) fn check(
         &self,
         ctx: &CommandContext,
         changed: &BTreeSet<ResourceName>,

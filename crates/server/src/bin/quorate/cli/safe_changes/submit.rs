@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
 use anyhow::{Context as _, Result, bail};
-use quorate::api::native_types::plan::{DiffScope, ExpectedVersion};
+use quorate::api::native_types::plan::{DiffScope, ExpectedVersion, PlanReport};
 use quorate::api::native_types::reach::ReachRequest;
 
 use self::findings::SortedFindings;
@@ -81,13 +81,13 @@ impl Question {
     /// Asks about a change that aborts no rollout.
     pub(in crate::cli) fn confirm(&self) -> Result<()> {
         screen::write(std::io::stderr(), &self.preview).context("cannot show the plan")?;
-        self.ask(&BTreeSet::new(), true)
+        self.ask(&BTreeSet::new(), Some(self.action.clone()))
     }
 
-    fn ask(&self, aborted: &BTreeSet<u64>, has_changes: bool) -> Result<()> {
+    fn ask(&self, aborted: &BTreeSet<u64>, change: Option<String>) -> Result<()> {
         let ids: Vec<_> = aborted.iter().map(u64::to_string).collect();
         let abort = (!ids.is_empty()).then(|| format!("abort rollout {}", ids.join(", ")));
-        let actions = abort.into_iter().chain(has_changes.then(|| self.action.clone()));
+        let actions = abort.into_iter().chain(change);
         let mut text = actions.collect::<Vec<_>>().join(", and ");
         if let Some(first) = text.get_mut(..1) {
             first.make_ascii_uppercase();
@@ -146,7 +146,8 @@ pub(in crate::cli) async fn submit(
         let preview = format!("{}{}", question.preview, plan.preview());
         screen::write(std::io::stderr(), &preview).context("cannot show the plan")?;
         notes.print(&verdict.notes);
-        question.ask(&verdict.aborted, has_changes)?;
+        let action = plan.action().unwrap_or_else(|| question.action.clone());
+        question.ask(&verdict.aborted, has_changes.then_some(action))?;
         plan.refresh(ctx).await?;
         if submission.aborts() {
             // The reply can take minutes, and an abort cannot be undone.
@@ -180,8 +181,12 @@ impl Submission {
     }
 
     /// Returns the way to get approval for the batches.
-    fn approval_advice(&self, batches: &[PlannedBatch<'_>]) -> &str {
-        let is_atomic_across_namespaces = matches!(batches, [only] if only.namespaces().len() > 1);
+    fn approval_advice(&self, batches: &[PlannedBatch<'_>], plan: Option<&PlanReport>) -> &str {
+        // Only the plan has the names of a rollback.
+        let planned = plan.into_iter().flat_map(|plan| &plan.changes);
+        let mut namespaces: BTreeSet<_> = planned.map(|it| it.name.namespace.clone()).collect();
+        namespaces.extend(batches.iter().flat_map(PlannedBatch::namespaces));
+        let is_atomic_across_namespaces = batches.len() == 1 && namespaces.len() > 1;
         match &self.approval_advice {
             Some(advice) => advice,
             None if is_atomic_across_namespaces => {
@@ -214,9 +219,10 @@ impl Submission {
                 || batches.len() > 1,
         };
         let candidates = || if flags.abort_rollouts { open.ids() } else { BTreeSet::new() };
-        let advice = self.approval_advice(batches);
+        let advice = self.approval_advice(batches, None);
         let verdict = rehearsal.run(batches, aborted.unwrap_or_else(candidates)).await;
         let mut verdict = verdict.map_err(|error| rejection::explain(ctx, error, flags, advice))?;
+        let advice = self.approval_advice(batches, Some(&verdict.plan));
         for refusal in &mut verdict.refusals {
             rejection::add_next_step(ctx, &mut refusal.error, flags, advice);
         }
@@ -284,7 +290,7 @@ impl Submission {
                     continue;
                 }
                 Err(error) => {
-                    rejection::explain(ctx, error, &self.flags, self.approval_advice(batches))
+                    rejection::explain(ctx, error, &self.flags, self.approval_advice(batches, None))
                 }
             };
             if accepted.is_empty() {

@@ -57,9 +57,13 @@ pub(super) enum RollbackSelector<'a> {
 }
 
 impl RollbackArgs {
+    pub(super) fn name(&self) -> Option<&str> {
+        self.config.name.as_deref()
+    }
+
     /// Returns what the arguments select. It does not apply to `--rollout-id` and `--redeliver`.
     pub(super) fn target(&self) -> RollbackSelector<'_> {
-        let name = self.config.name.as_deref().unwrap_or_default();
+        let name = self.name().unwrap_or_default();
         match (self.id, self.revision, self.to_revision) {
             (Some(id), ..) => RollbackSelector::Entry(id),
             (_, Some(revision), _) => RollbackSelector::Revision(revision),

@@ -31,6 +31,11 @@ pub(in crate::cli) trait ChangePlan {
         ""
     }
 
+    /// Returns the question's action, if only the server's plan tells it.
+    fn action(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the file that a configuration's content comes from.
     fn source(&self, _name: &ResourceName) -> Option<String> {
         None

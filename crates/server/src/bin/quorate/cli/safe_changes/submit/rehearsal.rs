@@ -76,7 +76,7 @@ impl Rehearsal<'_> {
         if self.is_dry_run {
             let denials = verdict.refusals.extract_if(.., |it| self.is_write_denial(&it.error));
             let denials: Vec<_> = denials.collect();
-            verdict.notes.extend(preview_warning(&denials, batches));
+            verdict.notes.extend(preview_warning(&denials, batches, &verdict.plan));
         }
         Ok(verdict)
     }
@@ -235,9 +235,14 @@ pub(in crate::cli) async fn check_revert(
     ctx.server.post_json(&path, &json!({"reason": ctx.note, "dryRun": true})).await
 }
 
-fn preview_warning(denials: &[Refusal], batches: &[PlannedBatch<'_>]) -> Option<String> {
+fn preview_warning(
+    denials: &[Refusal],
+    batches: &[PlannedBatch<'_>],
+    plan: &PlanReport,
+) -> Option<String> {
     let denial = denials.first()?;
-    let names: Vec<_> = batches.iter().flat_map(PlannedBatch::names).collect();
+    let mut names: BTreeSet<_> = batches.iter().flat_map(PlannedBatch::names).collect();
+    names.extend(plan.changes.iter().map(|it| ResourceName::from(&it.name)));
     let name = denial.name.as_ref().filter(|_| denials.len() < names.len());
     let name = name.or(names.first().filter(|_| names.len() == 1));
     let subject = name.map_or_else(|| "these configurations".to_owned(), ResourceName::to_string);

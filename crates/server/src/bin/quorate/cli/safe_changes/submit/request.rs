@@ -76,7 +76,13 @@ impl Accepted {
             notes.push(format!("note: this is the revert of rollout {id}, which no policy blocks"));
         }
         // An import can have a rollout for each namespace.
-        let place = batch.namespaces().first().map(|it| format!(" in namespace {it:?}"));
+        let planned = match self {
+            Self::Result(result) => result.plan.as_ref().and_then(|plan| plan.changes.first()),
+            Self::Rollout { .. } => None,
+        };
+        let planned = planned.map(|config| config.name.namespace.clone());
+        let namespace = batch.namespaces().pop_first().or(planned);
+        let place = namespace.map(|it| format!(" in namespace {it:?}"));
         let place = place.unwrap_or_default();
         match approvals.filter(|_| flags.request_approval) {
             Some(0) => notes.push(format!(
@@ -160,6 +166,7 @@ impl BatchRequest<'_> {
             // A command that shows no diff shows no count, and need not wait for a slow node.
             DiffScope::None => "diffs=none&listeners=false",
             DiffScope::Existing => "diffs=existing",
+            DiffScope::Single => "diffs=single&listeners=false",
             DiffScope::All => "diffs=all",
         };
         let path = format!("{path}?plan=true&{parts}&mask=built-in&reveal={}", ctx.is_revealed);

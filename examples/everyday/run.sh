@@ -27,7 +27,6 @@ publish() { printf '%s\n' "${@:3}" | quorate config publish "$2" -n "$1" >/dev/n
 
 for namespace in staging prod; do
   quorate namespace create "$namespace" >/dev/null
-  publish "$namespace" QUORATE/secrets.json '{}'
 done
 publish staging common.yaml 'db.password: staging-secret' 'db.pool: 10'
 publish staging orders.yaml 'db.pool: 40'

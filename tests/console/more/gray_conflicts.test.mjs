@@ -66,7 +66,7 @@ test("a promotion over changes that the history has lost must be forced", async 
   await button(page, "Promote").click();
   await page.getByText("that the history no longer has").waitFor();
   assert.equal((await world.live("lost.txt")).content, "version 100");
-  await button(page, "Promote anyway").click();
+  await button(page, "Publish anyway").click();
   await confirm(dialog, "Overwrite");
   await clients[1].has("gray");
   await end();

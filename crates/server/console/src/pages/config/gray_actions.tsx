@@ -179,7 +179,7 @@ function UnknownBaseDialog({ release, onForce, onClose }: DialogProps & { onForc
           {t("cancel")}
         </button>
         <button type="button" class="button danger" onClick={onForce}>
-          {t("actAnyway", { action: t("grayPromote") })}
+          {t("acceptMistakes")}
         </button>
       </footer>
     </Dialog>

@@ -127,8 +127,10 @@ impl<'a> Importer<'a> {
     }
 }
 
-/// Each archive, with the error code of its import under abort, skip and overwrite.
-fn archives() -> Vec<(&'static str, Vec<u8>, [Option<&'static str>; 3])> {
+/// The error code of an import under abort, skip and overwrite.
+type ErrorCodes = [Option<&'static str>; 3];
+
+fn archives() -> Vec<(&'static str, Vec<u8>, ErrorCodes)> {
     let metadata = "metadata:\n- {group: G, dataId: new.yaml, type: yaml}\n\
         - {group: G, dataId: same.yaml, type: yaml, desc: changed}\n\
         - {group: G, dataId: other.yaml, type: text}\n- {group: G, dataId: lost, type: text}\n";

@@ -27,15 +27,15 @@ impl Content {
 
     fn text(self) -> String {
         match self {
-            Self::SyntaxError => "pool: [1000\n".to_owned(),
+            Self::SyntaxError => "pool: [1000".to_owned(),
             Self::ConflictMarkers => {
-                "<<<<<<< HEAD\npool: 1\n=======\npool: 1000\n>>>>>>> topic\n".to_owned()
+                "<<<<<<< HEAD\npool: 1\n=======\npool: 1000\n>>>>>>> topic".to_owned()
             }
             Self::LfsPointer => format!(
-                "version https://git-lfs.github.com/spec/v1\noid sha256:{}\nsize 12\n",
+                "version https://git-lfs.github.com/spec/v1\noid sha256:{}\nsize 12",
                 "0".repeat(64)
             ),
-            Self::Masked => format!("pool: {PLACEHOLDER}\n"),
+            Self::Masked => format!("pool: {PLACEHOLDER}"),
         }
     }
 

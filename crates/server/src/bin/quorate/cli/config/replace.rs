@@ -3,7 +3,7 @@
 pub(in crate::cli) mod args;
 mod plan;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
 use quorate::api::native_types::plan::PlanReport;
@@ -49,7 +49,7 @@ impl ReplaceArgs {
         let is_rehearsal = self.dry_run || leftovers.is_some();
         let asks = Question::is_asked(self.yes, is_rehearsal);
         self.check_key_names(&found, asks || is_rehearsal)?;
-        let changes = changes(ctx, namespace, &found.configs).await?;
+        let Edits { changes, lines } = edits(ctx, namespace, &found.configs).await?;
         let mut open = OpenRollouts::default();
         if self.rollout.abort_rollouts {
             let names: BTreeSet<_> = changes.iter().map(ConfigChange::name).collect();
@@ -75,6 +75,7 @@ impl ReplaceArgs {
             force: self.force,
             asks,
             plan: AtomicPlan::new(changes),
+            lines,
             rows: Vec::new(),
             table: String::new(),
         };
@@ -138,6 +139,7 @@ struct ShownReplacement<'a> {
     /// Whether the table precedes a question, instead of the command's result.
     asks: bool,
     plan: AtomicPlan,
+    lines: EditedLines,
     rows: Vec<ReplacementRow>,
     table: String,
 }
@@ -161,6 +163,11 @@ impl ChangePlan for ShownReplacement<'_> {
 
     fn preview(&self) -> &str {
         &self.table
+    }
+
+    /// The user has named a value, and need not hear about the rest of up to 1,000 files.
+    fn warns_about(&self, name: &ResourceName, line: usize) -> bool {
+        self.lines.get(name).is_none_or(|lines| lines.contains(&line))
     }
 
     /// The write expects the versions of the changed files, and would miss a further place that has
@@ -197,21 +204,29 @@ fn check(namespace: &str, found: &ReplacementPlan) -> Result<()> {
     Ok(())
 }
 
-/// Returns the compare-and-set publishes, which keep each configuration's metadata.
-async fn changes(
-    ctx: &CommandContext,
-    namespace: &str,
-    configs: &[ReplacedConfig],
-) -> Result<Vec<ConfigChange>> {
+/// The numbers of the lines in each new content that the stored content lacks.
+type EditedLines = BTreeMap<ResourceName, BTreeSet<usize>>;
+
+#[derive(Default)]
+struct Edits {
+    /// The compare-and-set publishes, which keep each configuration's metadata.
+    changes: Vec<ConfigChange>,
+    lines: EditedLines,
+}
+
+async fn edits(ctx: &CommandContext, namespace: &str, configs: &[ReplacedConfig]) -> Result<Edits> {
     let name = |it: &ReplacedConfig| ResourceName::new(namespace, &it.group, &it.data_id);
     let names: Vec<_> = configs.iter().map(name).collect();
     let mut stored = ctx.read_latest(&names).await?;
-    let mut changes = Vec::with_capacity(configs.len());
+    let mut edits = Edits::default();
     for (name, config) in names.into_iter().zip(configs) {
         let current = stored.remove(&name).unwrap_or_default();
         ensure!(current.md5().as_ref() == Some(&config.md5), "{name} has {OUTDATED}");
         let change = publish(&name, &config.content, &FileMetadata::default(), &current);
-        changes.push(change.into());
+        edits.changes.push(change.into());
+        let before: BTreeSet<_> = current.content().unwrap_or_default().lines().collect();
+        let edited = (1..).zip(config.content.lines()).filter(|(_, text)| !before.contains(text));
+        edits.lines.insert(name, edited.map(|(number, _)| number).collect());
     }
-    Ok(changes)
+    Ok(edits)
 }

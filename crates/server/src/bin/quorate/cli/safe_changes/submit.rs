@@ -31,6 +31,7 @@ use self::request::{Accepted, BatchRequest};
 use super::open_rollouts::OpenRollouts;
 use super::rollout::args::RolloutFlags;
 use crate::cli::context::CommandContext;
+use crate::client::resource_name::ResourceName;
 use crate::terminal::output::print_error;
 use crate::terminal::prompt::prompt_choice;
 use crate::terminal::screen;
@@ -127,6 +128,12 @@ pub(in crate::cli) async fn submit(
     if !deleted.is_empty() {
         plan.expect_deletions(ctx, &deleted).await?;
         verdict = submission.rehearse(ctx, &plan.batches(), Some(verdict.aborted)).await?;
+    }
+    for config in &mut verdict.plan.changes {
+        let name = ResourceName::from(&config.name);
+        config
+            .findings
+            .retain(|it| it.is_mistake || it.line.is_none_or(|line| plan.warns_about(&name, line)));
     }
     let findings = SortedFindings::of(ctx, &verdict.plan, submission.force, |it| plan.source(it));
     notes.print(&findings.warnings);

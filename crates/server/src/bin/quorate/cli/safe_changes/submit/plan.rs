@@ -41,6 +41,11 @@ pub(in crate::cli) trait ChangePlan {
         None
     }
 
+    /// Returns whether the user is told about the warnings at a line of the new content.
+    fn warns_about(&self, _name: &ResourceName, _line: usize) -> bool {
+        true
+    }
+
     /// Returns the text that starts the output if the changes become a rollout.
     fn preamble(&self) -> &str {
         ""

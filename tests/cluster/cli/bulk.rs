@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -66,25 +67,30 @@ async fn bulk_requests(auth: &AuthCluster, viewer: &str, files: usize) -> Vec<Ve
         (admin, format!("apply -f {renamed} --prune"), 0, &format!("- {from}/G/{last}")),
         (admin, format!("config delete {}", names.join(" ")), 0, &last),
     ] {
+        let started = Instant::now();
         let output = run(&proxy.url, token, &line).await;
         let printed = format!("{}{}", output.stdout, output.stderr);
         assert!(output.code == Some(code) && printed.contains(text), "{line}: {output:#?}");
         assert!(!printed.contains("Hunter"), "{line}: {printed}");
-        requests.push(proxy.take_requests());
+        let mut sent = proxy.take_requests();
+        // On a slow machine, the server ends a batch of diffs after two seconds.
+        let is_diff = |it: &String| it.contains("/configs/diffs");
+        let batches = sent.iter().filter(|it| is_diff(it)).count() as u64;
+        assert!(batches <= 1 + started.elapsed().as_secs() / 2, "{line}: {sent:#?}");
+        sent.retain(|it| !is_diff(it));
+        requests.push(sent);
     }
     requests
 }
 
 #[tokio::test]
 async fn requests_do_not_grow_with_the_number_of_files() {
-    /// On a slow machine, the server ends a batch of diffs early.
-    const SPARE_REQUESTS: usize = 3;
     let auth = AuthCluster::start(1).await;
     let viewer = auth.add_user("viewer", "*:*:*", "m").await;
-    let few = bulk_requests(&auth, &viewer, 15).await;
-    let many = bulk_requests(&auth, &viewer, 150).await;
+    let few = bulk_requests(&auth, &viewer, 11).await;
+    let many = bulk_requests(&auth, &viewer, 110).await;
     for (few, many) in few.iter().zip(&many) {
-        assert!(many.len() <= few.len() + SPARE_REQUESTS, "{few:#?} became {many:#?}");
+        assert!(many.len() <= few.len(), "{few:#?} became {many:#?}");
         assert!(many.iter().all(|it| !it.contains("openapi.json")), "{many:#?}");
     }
 }

@@ -35,7 +35,8 @@ fn error_page(status: u16) -> ScriptedResponse {
     ScriptedResponse { status, code: None, body }
 }
 
-/// Runs a command against a server that passes `METHOD URL` to `respond`. Returns all such lines.
+/// Runs a command against a current server that passes `METHOD URL` to `respond`. Returns all such
+/// lines, except that of the release check.
 async fn run(
     command: &str,
     respond: impl Fn(&str) -> ScriptedResponse + Copy + Send + 'static,
@@ -46,9 +47,10 @@ async fn run(
     let seen = Arc::clone(&requests);
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
         let line = format!("{} {}", request.method(), request.uri());
+        let is_release_check = line.starts_with("OPTIONS");
         let ScriptedResponse { status, code, body } = respond(&line);
-        seen.lock().push(line);
-        let mut response = Response::builder().status(status);
+        seen.lock().extend((!is_release_check).then_some(line));
+        let mut response = Response::builder().status(status).header("Allow", "POST, OPTIONS");
         if let Some(code) = code {
             response = response.header("Quorate-Error", code);
         }

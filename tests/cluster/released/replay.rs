@@ -25,7 +25,7 @@ const SERVER: &str = "server";
 
 /// The commands for which this CLI may reject the last release. The server's own CLI then runs the
 /// step, whose recorded result shows that the rejected command has changed nothing.
-const NEEDS_NEW_ROUTE: [&str; 23] = [
+const NEEDS_NEW_ROUTE: [&str; 24] = [
     "apply",
     "client show",
     "config copy",
@@ -48,6 +48,7 @@ const NEEDS_NEW_ROUTE: [&str; 23] = [
     "config view",
     "namespace unfreeze",
     "rollout show",
+    "rollout status",
     "service update",
 ];
 

@@ -307,8 +307,13 @@ impl<'a> Planner<'a> {
             if options.is_revealed && self.may_read(key) {
                 let Ok(key) = self.caller.authorize(key.clone()) else { continue };
                 let before = before.as_ref().map(version_of);
-                let [before, after] = [before.as_ref(), after.as_ref()];
-                config.diff = Some(masking::reveal_diff(&self.state, auditor, &key, before, after));
+                config.diff = Some(masking::reveal_diff(
+                    &self.state,
+                    auditor,
+                    &key,
+                    before.as_ref(),
+                    after.as_ref(),
+                ));
                 continue;
             }
             let Ok(key) = self.caller.authorize_masked(key.clone()) else { continue };
@@ -318,8 +323,15 @@ impl<'a> Planner<'a> {
             let default = options.default_masking;
             let compare = move || {
                 let before = before.as_ref().map(version_of);
-                let [before, after] = [before.as_ref(), after.as_ref()];
-                masking::diff(&state, &rules, &caller, &key, before, after, default)
+                masking::diff(
+                    &state,
+                    &rules,
+                    &caller,
+                    &key,
+                    before.as_ref(),
+                    after.as_ref(),
+                    default,
+                )
             };
             let diff = WORK_QUEUE.run(WorkClass::Query, bytes, LARGE_MEMORY, compare).await?;
             config.diff = Some(diff);

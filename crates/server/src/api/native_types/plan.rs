@@ -97,8 +97,6 @@ pub struct PlannedFreeze {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ExpectedVersion {
-    /// Namespace ID. Blank means public.
-    #[serde(default)]
     pub namespace: String,
     pub group: String,
     pub data_id: String,

@@ -1,11 +1,12 @@
 //! Input and output of the commands, the API client and the migration.
 //!
-//! - [`output`], [`exit_code`]: tables, JSON, error messages and the exit code.
+//! - [`output`], [`diff`], [`exit_code`]: tables, JSON, diffs, error messages and the exit code.
 //! - [`screen`]: the escaping and colors of all output on a terminal.
 //! - [`destination`]: the file or stream that an output path stands for.
 //! - [`prompt`], [`password`], [`text_file`]: prompts, passwords, text files and standard input.
 
 pub(crate) mod destination;
+pub(crate) mod diff;
 mod encoding_evidence;
 pub(crate) mod exit_code;
 pub(crate) mod output;

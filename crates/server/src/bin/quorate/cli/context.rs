@@ -130,3 +130,8 @@ impl CommandContext {
         if self.is_json { pretty_json(&rows) } else { table(rows) }
     }
 }
+
+/// Returns the query parameter for a route whose response shows content.
+pub(super) const fn masking_query(is_revealed: bool) -> &'static str {
+    if is_revealed { "reveal=true" } else { "mask=built-in" }
+}

@@ -11,8 +11,7 @@ use quorate::domain::reports::received_keys::{
 
 use super::known_clients::state_name;
 use super::reach::{config_name, describe_gaps};
-use crate::cli::config::diff::masked_diff::masking_query;
-use crate::cli::context::CommandContext;
+use crate::cli::context::{CommandContext, masking_query};
 use crate::client::response::Received;
 use crate::terminal::output::{or_dash, pluralize, print_error, row, table};
 

@@ -1,52 +1,5 @@
-//! Unified diffs, as `diff -u` prints them.
+//! `quorate config diff` and `config view`, and the masking of the contents that the CLI compares.
 
 pub(super) mod args;
 pub(in crate::cli) mod masked_diff;
 pub(super) mod namespaces;
-
-use std::time::Duration;
-
-use similar::TextDiff;
-
-/// Maximum time to search for the shortest diff, which is quadratic. After that, the diff is still
-/// correct, but shows some unchanged lines as replaced.
-const MAX_SEARCH_TIME: Duration = Duration::from_secs(1);
-
-/// One of the two texts of a diff.
-#[derive(Clone, Copy)]
-pub(in crate::cli) struct DiffSide<'a> {
-    label: &'a str,
-    text: &'a str,
-}
-
-impl<'a> DiffSide<'a> {
-    pub(in crate::cli) const fn new(label: &'a str, text: &'a str) -> Self {
-        Self { label, text }
-    }
-}
-
-/// Returns the diff with three lines of context, or "" if the texts are equal.
-pub(in crate::cli) fn unified_diff(before: DiffSide<'_>, after: DiffSide<'_>) -> String {
-    let diff = TextDiff::configure().timeout(MAX_SEARCH_TIME).diff_lines(before.text, after.text);
-    diff.unified_diff().context_radius(3).header(before.label, after.label).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Without the time limit, this takes 10^11 comparisons.
-    #[test]
-    fn diff_is_complete_when_every_line_of_long_text_changes() {
-        let lines = |prefix| (0..300_000).map(|n| format!("{prefix}{n}\n")).collect::<String>();
-        let diff = unified_diff(DiffSide::new("a", &lines("x")), DiffSide::new("b", &lines("y")));
-        assert_eq!(["-x", "+y"].map(|start| diff.matches(start).count()), [300_000; 2]);
-    }
-
-    #[test]
-    fn diff_shows_changed_lines() {
-        assert_eq!(unified_diff(DiffSide::new("a", "x\n"), DiffSide::new("b", "x\n")), "");
-        let diff = unified_diff(DiffSide::new("a", "x\ny\n"), DiffSide::new("b", "x\nz\n"));
-        assert_eq!(diff, "--- a\n+++ b\n@@ -1,2 +1,2 @@\n x\n-y\n+z\n");
-    }
-}

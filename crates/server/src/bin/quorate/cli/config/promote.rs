@@ -17,7 +17,7 @@ use quorate::domain::config::promotion::plan::{
 use serde_json::json;
 
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
-use super::diff::masked_diff::{StoredSide, render};
+use super::diff::masked_diff::StoredSide;
 use super::diff::namespaces;
 use super::publishing;
 use crate::cli::applications::clients::config_not_found;
@@ -32,6 +32,7 @@ use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::is_not_found;
 use crate::terminal::destination::Destination;
+use crate::terminal::diff::render;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{print, print_error};
 use crate::terminal::{screen, text_file};

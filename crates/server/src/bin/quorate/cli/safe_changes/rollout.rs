@@ -19,11 +19,11 @@ use self::args::{RolloutCommand, RolloutListArgs, RolloutTarget};
 use self::wait::ROLLOUTS_PATH;
 use super::redelivery;
 use crate::cli::args::data::parameter;
-use crate::cli::config::diff::masked_diff;
-use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::cli::context::paging::{ListRow, RowList};
+use crate::cli::context::{CommandContext, masking_query};
 use crate::client::response::Received;
+use crate::terminal::diff::render;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, or_dash, plain_text, print_error, row, table, truncation_note,
@@ -130,8 +130,7 @@ async fn list(ctx: &CommandContext, args: RolloutListArgs) -> Result<String> {
 }
 
 async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String> {
-    let path =
-        format!("{ROLLOUTS_PATH}/{id}?diff=true&{}", masked_diff::masking_query(is_revealed));
+    let path = format!("{ROLLOUTS_PATH}/{id}?diff=true&{}", masking_query(is_revealed));
     let rollout: Received<RolloutView> = ctx.server.get_json(&path).await?;
     if !rollout.state.has_ended() {
         ctx.note_change(ReachRequest::Rollout(id), false).await;
@@ -150,7 +149,7 @@ async fn show(ctx: &CommandContext, id: u64, is_revealed: bool) -> Result<String
             text.push_str(&escape_control_chars(&format!("{field}: {before:?} -> {after:?}\n")));
         }
         if let Some(diff) = &change.diff {
-            text.push_str(&masked_diff::render(diff, "before", "after"));
+            text.push_str(&render(diff, "before", "after"));
         }
     }
     Ok(ctx.format_result(&rollout, text))

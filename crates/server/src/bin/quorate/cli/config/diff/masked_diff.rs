@@ -16,11 +16,11 @@ use quorate::domain::config::masking::{
 };
 use quorate_core::content::ContentType;
 
-use super::{DiffSide, unified_diff};
-use crate::cli::context::CommandContext;
+use crate::cli::context::{CommandContext, masking_query};
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
+use crate::terminal::diff::render;
 use crate::terminal::output::print_error;
 
 /// One side of a diff, whose content the CLI has.
@@ -183,18 +183,6 @@ impl CommandContext {
         );
         Ok(render(&self.server.get_json(&path).await?, before.label, after.label))
     }
-}
-
-/// Returns the query parameter for a route whose response shows content.
-pub(in crate::cli) const fn masking_query(is_revealed: bool) -> &'static str {
-    if is_revealed { "reveal=true" } else { "mask=built-in" }
-}
-
-/// Returns the unified diff, and a remark about any change that it cannot show.
-pub(in crate::cli) fn render(diff: &ContentDiff, before: &str, after: &str) -> String {
-    let [old, new] = [&diff.before, &diff.after].map(|text| text.as_deref().unwrap_or_default());
-    let text = unified_diff(DiffSide::new(before, old), DiffSide::new(after, new));
-    text + &diff.remark().map(|remark| remark + "\n").unwrap_or_default()
 }
 
 /// Runs `config view`.

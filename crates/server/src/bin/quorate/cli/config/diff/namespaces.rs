@@ -12,11 +12,11 @@ use quorate::domain::config::profile_pairs::ProfilePairs;
 use quorate::domain::operation::config_kind::ConfigKind;
 use serde::Serialize;
 
-use super::masked_diff::{masking_query, render};
 use crate::cli::config::omissions;
-use crate::cli::context::CommandContext;
+use crate::cli::context::{CommandContext, masking_query};
 use crate::client::identity::Identity;
 use crate::client::resource_name::ResourceName;
+use crate::terminal::diff::render;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::print_error;
 

@@ -9,9 +9,8 @@ use quorate::domain::config::key_history::{
 };
 
 use super::config_of;
-use crate::cli::config::diff::masked_diff::masking_query;
-use crate::cli::context::CommandContext;
 use crate::cli::context::paging::RowList;
+use crate::cli::context::{CommandContext, masking_query};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::Received;
 use crate::terminal::output::{

@@ -2,8 +2,8 @@
 
 use quorate::api::native_types::plan::{PlanReport, PlannedConfig};
 
-use crate::cli::config::diff::masked_diff::render;
 use crate::client::resource_name::ResourceName;
+use crate::terminal::diff::render;
 
 /// Returns the unified diff of a configuration, or "" if the plan has none.
 pub(in crate::cli) fn diff(config: &PlannedConfig, before: &str, after: &str) -> String {

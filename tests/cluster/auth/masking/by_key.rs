@@ -37,14 +37,15 @@ async fn search_finds_definitions_and_says_what_it_skipped() {
         }
     }
     let stored = "a.yaml:3: b.properties:1: b.properties:2: b.properties:3: c.yaml:1: e.yaml:1:";
-    let viewed = "a.yaml:1: b.properties:1: b.properties:2: b.properties:3:";
+    let viewed = "a.yaml:3: b.properties:1: b.properties:2: b.properties:3:";
+    let unnumbered = "a.yaml: b.properties: b.properties: b.properties:";
     let skipped = "1 configuration searched without masked values";
     let unparsed = "1 configuration could not be parsed";
     for (user, flags, expected, warning) in [
         ("nacos", "-n public", stored, unparsed),
         ("dev", "--reveal", stored, unparsed),
         ("dev", "-n dev", viewed, skipped),
-        ("viewer", "-n dev --reveal", viewed, skipped),
+        ("viewer", "-n dev --reveal", unnumbered, skipped),
     ] {
         let output =
             masked.cli(user, &format!("config search db.pool.max-size -g k {flags}")).await;

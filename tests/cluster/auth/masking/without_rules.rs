@@ -1,9 +1,11 @@
 //! In a namespace without `secrets.json`, no CLI command prints a secret that the user did not ask
 //! for, and content without a secret is printed as it is.
 
+use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
 use super::{MARKER, MaskedCluster, content};
+use crate::harness::GrpcClient;
 use crate::policy::one_path::shell::Shell;
 
 const PLACEHOLDER: &str = "<quorate:masked>";
@@ -239,6 +241,14 @@ async fn reads_stay_exact_and_lists_are_masked() {
         let path = format!("/nacos/v1/cs/configs?tenant=one&{key}");
         assert_eq!(stage.masked.call("nacos", "GET", &path).await.text(), sample.version(2));
     }
+    let mut grpc = GrpcClient::set_up(stage.masked.auth.cluster.nodes()[0].grpc()).await.unwrap();
+    let md5 = Md5::compute(WITH_SECRET[0].version(2).as_bytes()).to_string();
+    let held =
+        json!({"tenant": "one", "group": "context-yaml", "dataId": "context.yaml", "md5": md5});
+    let listen = json!({"listen": true, "configListenContexts": [held]});
+    let response =
+        grpc.request_as(stage.masked.token("nacos"), "ConfigBatchListenRequest", &listen);
+    assert!(response.await.unwrap().is_success());
     for version in ["1", "2"] {
         let schema = json!({"properties": {"token": {"default": content("@@", version)}}});
         let tools = json!({"tools": [{"name": "t", "inputSchema": schema}]});
@@ -279,11 +289,23 @@ async fn reads_stay_exact_and_lists_are_masked() {
 }
 
 #[tokio::test]
+async fn export_names_exactly_the_files_with_secrets() {
+    let stage = Stage::start(&WITH_SECRET).await;
+    stage.publish(&WITHOUT_SECRET, "tenant=one", 1).await;
+    let (_, stderr) = stage.run("quorate config export tree").await;
+    for (samples, is_named) in [(&WITH_SECRET[..], true), (&WITHOUT_SECRET[..], false)] {
+        for it in samples {
+            assert_eq!(stderr.contains(it.data_id), is_named, "{}: {stderr}", it.data_id);
+        }
+    }
+}
+
+#[tokio::test]
 async fn search_prints_stored_line_number_or_none() {
     let stage = Stage::start(&WITH_SECRET).await;
     let (stdout, stderr) = stage.run(&format!("quorate config search {MARKER} --json")).await;
     let found: Value = serde_json::from_str(&stdout).unwrap();
-    let rows = found["matches"].as_array().unwrap().iter();
+    let rows = found.as_array().unwrap().iter();
     let place = |it: &Value| format!("{}:{}", it["dataId"].as_str().unwrap(), it["line"]);
     assert_eq!(
         Vec::from_iter(rows.map(place)).join(" "),

@@ -53,8 +53,10 @@ const NEEDS_NEW_ROUTE: [&str; 24] = [
 ];
 
 /// The recorded steps whose default has changed, each with the arguments that keep its result.
-const CHANGED_DEFAULTS: [(&str, &str); 1] =
-    [("config promote dev/G/db.yaml --to prod --dry-run", "--key timeout")];
+const CHANGED_DEFAULTS: [(&str, &str); 2] = [
+    ("config publish dev/G/db.yaml {input}/duplicate.yaml", "--force"),
+    ("config promote dev/G/db.yaml --to prod --dry-run", "--key timeout"),
+];
 
 /// The paths of the programs that run the steps.
 #[derive(Clone)]

@@ -140,16 +140,13 @@ fn archives() -> Vec<(&'static str, Vec<u8>, ErrorCodes)> {
         ("G/other.yaml", "a: 2"),
         ("G/last.yaml", "a: 2"),
     ];
-    let repacked = [
-        ("nacos_config_export_1\\G\\new.yaml", "a: 2"),
-        ("nacos_config_export_1\\G\\deep\\a.yaml", "a: 2"),
-        ("__MACOSX/._export", "x"),
-    ];
+    let repacked = [("nacos_config_export_1\\G\\new.yaml", "a: 2"), ("__MACOSX/._export", "x")];
     let protected = [("G/new.yaml", "a: 2"), ("locked/app.yaml", "a: 2")];
     let invalid = [("G/same.yaml", "a: 1"), ("G/strict.json", "{}")];
     vec![
         ("plain", archive(&mixed), [None; 3]),
         ("listed", archive(&[&mixed[..], &[(".metadata.yml", metadata)]].concat()), [None; 3]),
+        ("misplaced", archive(&[("G/new.yaml", "a: 2"), ("G/deep/a.yaml", "a: 2")]), [None; 3]),
         ("repacked", archive(&repacked), [None; 3]),
         ("mistakes", archive(&[("G/new.yaml", "a: ["), ("G/other.yaml", "a: [")]), [None; 3]),
         ("protected", archive(&protected), [None, None, Some("approval_required")]),

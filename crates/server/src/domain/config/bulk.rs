@@ -9,7 +9,6 @@ use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::policy::is_policy_key;
-use quorate_core::store::State;
 use quorate_raft::error::ReadError;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
@@ -19,6 +18,7 @@ use super::propose::propose_config_write;
 use crate::auth::{Allowed, Write};
 use crate::domain::config::registry_check;
 use crate::domain::operation::error::{OperationError, Subject};
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::policy::enforce::check_changes;
 
 /// Maximum content bytes in a batch. A larger item gets a batch of its own.
@@ -135,9 +135,9 @@ pub(crate) struct BulkSelection {
 }
 
 impl BulkSelection {
-    /// Applies the conflict policy to `state`. The outcome is that of a successful write.
+    /// Applies the conflict policy to a snapshot. The outcome is that of a successful write.
     pub(crate) fn new(
-        state: &State,
+        QuerySnapshot { state }: &QuerySnapshot,
         policy: ConflictPolicy,
         items: Allowed<Write, Vec<ChangeItem>>,
     ) -> (Self, BulkOutcome) {

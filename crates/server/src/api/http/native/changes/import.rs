@@ -19,14 +19,14 @@ use crate::api::native_types::plan::PlanReport;
 use crate::auth::Action;
 use crate::codec::archive::{ArchiveError, Unrecognized};
 use crate::codec::excerpt::limit_message;
+use crate::domain::access::import::metadata::keep_stored_types;
 use crate::domain::config::bulk::{BulkError, BulkSelection, ConflictPolicy};
 use crate::domain::config::omissions::Omission;
-use crate::domain::config::{
-    check_fields, into_change_items, read_note, resolve_type, write_report,
-};
+use crate::domain::config::{check_fields, into_change_items, read_note, write_report};
 use crate::domain::namespace;
 use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::plan::{DiffScope, PlanOptions};
 use crate::platform::memory_budget::BudgetPermit;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
@@ -141,15 +141,11 @@ async fn prepare(request: &NativeRequest, only: Option<GroupKey>) -> NativeResul
     let file = request.shared_body();
     let decide = move || {
         // The stored metadata is read after this snapshot, so a later change fails the write.
-        let state = app.node.store().snapshot();
+        let state = QuerySnapshot::take(&app.node);
         let upload = archive_import::read(&app, &caller, &file, &target).map_err(reject_upload)?;
         let ArchiveUpload { mut copies, unrecognized, declares_types, permit } = upload;
         copies.retain(|copy| only.as_ref().is_none_or(|key| *key == *copy.key));
-        for copy in copies.iter_mut().filter(|copy| state.config(&copy.key).is_some()) {
-            // A type that only the extension implies does not replace the stored one.
-            copy.metadata.keeps_type |= !declares_types;
-            resolve_type(&app.node, &copy.key, &mut copy.content_type, &copy.metadata);
-        }
+        keep_stored_types(&state, &mut copies, declares_types);
         let mut omissions = Vec::new();
         let excluded = write_report::select_writes(&mut copies, &mut omissions);
         let (selection, outcome) =

@@ -66,7 +66,11 @@ fn in_text(rules: &SecretRules, text: &str) -> bool {
         let pattern = r#"\s(?:key|name)=["']([\w.-]+)["']\s*(?:value=|>\s*([^<\s]))"#;
         Regex::new(pattern).expect("a valid pattern")
     });
-    let text = ENTRY.replace_all(text, " ${1}=${2}");
+    // Maven replaces a value such as `@db.password@`, which makes YAML unparsable.
+    static MAVEN_PROPERTY: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?mR) @[\w-]+(?:\.[\w-]+)+@ *$").expect("a valid pattern"));
+    let text = MAVEN_PROPERTY.replace_all(text, format!(" {HARMLESS}"));
+    let text = ENTRY.replace_all(&text, " ${1}=${2}");
     let text = NO_VALUE.replace_all(&text, " ");
     has_secret(rules, without_references(&text).trim_end())
 }
@@ -148,6 +152,8 @@ mod tests {
             ("a.json", r#"{"authorization": "Bearer ${TOKEN}"}"#, false),
             ("a.properties", "url=jdbc:mysql://db/shop?password=${db.password}&ssl=1", false),
             ("a.xml", "<db><password>${db.password}</password></db>", false),
+            ("a.yaml", "password: @db.password@\r\nport: 80", false),
+            ("a.yaml", "password: @dmin@\nport: 80", true),
             ("notes", "hello", false),
             ("rules", r#"{"db": {"password": "hunter2"}}"#, true),
             ("rules", "[db]\npassword = hunter2", true),

@@ -53,8 +53,8 @@ impl ChangePlan for RollbackRun<'_> {
         self.body.clone().map(batch).into_iter().collect()
     }
 
-    fn review(&mut self, _ctx: &CommandContext, plan: &PlanReport) -> Result<()> {
-        self.check(plan)?;
+    fn review(&mut self, ctx: &CommandContext, plan: &PlanReport) -> Result<()> {
+        self.check(ctx, plan)?;
         self.preview = listing(plan);
         self.listing = if self.asks { String::new() } else { self.preview.clone() };
         for config in &plan.changes {
@@ -122,15 +122,27 @@ impl<'a> RollbackRun<'a> {
         pluralize(self.plan.changes.len(), "configuration")
     }
 
-    /// Fails if the plan must be shown but is incomplete, or if it has conflicts and is not forced.
-    fn check(&self, plan: &PlanReport) -> Result<()> {
+    /// Fails if the plan must be shown but is incomplete, meets a lock, or has conflicts and is not
+    /// forced.
+    fn check(&self, ctx: &CommandContext, plan: &PlanReport) -> Result<()> {
         let Self { args, subject, .. } = self;
         ensure!(
             plan.hidden == 0 || !(self.asks || args.dry_run),
             "cannot list all changes of {subject}: you lack read permission on {}",
             pluralize(plan.hidden, "configuration")
         );
-        let is_locked = plan.refusals.first().is_some_and(|it| it.code == "in_rollout");
+        // The user probably means that rollout's change, so the plan would be about the wrong one.
+        if let Some(lock) = plan.refusals.first().filter(|it| it.code == "in_rollout")
+            && let Some(id) = lock.details.get("rollout").and_then(|id| id.parse::<u64>().ok())
+        {
+            let config = lock.change.and_then(|it| plan.changes.get(it.checked_sub(1)?));
+            let name = config.map_or("a configuration".to_owned(), |it| name_of(it).to_string());
+            bail!(
+                "{name} is locked by rollout {id}, which has not completed. Nothing was changed. To \
+                 roll back that rollout's change, run `{}`",
+                ctx.command(&format!("rollout abort {id}"))
+            );
+        }
         let conflicts = plan.changes.iter().filter(|it| it.is_conflict);
         let mut names: Vec<_> = conflicts.map(|it| name_of(it).to_string()).collect();
         let has_hidden_conflict =
@@ -138,8 +150,7 @@ impl<'a> RollbackRun<'a> {
         if names.is_empty() && has_hidden_conflict {
             names.push("a configuration".to_owned());
         }
-        // `--force` would not help against a lock, so its error takes precedence.
-        if names.is_empty() || args.force || is_locked {
+        if names.is_empty() || args.force {
             return Ok(());
         }
         let advice = match args.target() {

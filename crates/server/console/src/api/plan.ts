@@ -19,7 +19,7 @@ export type Plan = Omit<WirePlan, "changes"> &
   Pick<ChangesResult, "warnings" | "revertedRollout"> & { changes: PlannedConfig[] };
 
 /** @throws {Error} if the node is too old to plan */
-export function toPlan({ plan, warnings, revertedRollout }: ChangesResult): Plan {
+export function toPlan({ plan, warnings, revertedRollout }: Partial<ChangesResult>): Plan {
   if (!plan) throw new Error(t("errorUnknownRoute", { route: `${PATH}?plan=true` }));
   return {
     ...plan,

@@ -72,16 +72,18 @@ export const mistakesId = (changes: PlannedConfig[] = []): string =>
 
 interface FindingsProps {
   changes: PlannedConfig[];
+  /** Whether each finding names its config. By default it does if there are several. */
+  hasNames?: boolean;
   /** The state of the checkbox that accepts the mistakes. */
   force?: { isChecked: boolean; onChange: (isChecked: boolean) => void };
 }
 
-export function Findings({ changes, force }: FindingsProps): JSX.Element {
+export function Findings({ changes, hasNames = changes.length > 1, force }: FindingsProps): JSX.Element {
   const list = (isMistake: boolean) => {
     const lines = changes.flatMap((change) =>
       change.findings
         .filter((it) => it.isMistake === isMistake)
-        .map((it) => (changes.length > 1 ? `${change.id}: ` : "") + explainFinding(it)),
+        .map((it) => (hasNames ? `${change.id}: ` : "") + explainFinding(it)),
     );
     return (
       lines.length > 0 && (

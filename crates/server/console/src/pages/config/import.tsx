@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 
 import { type ImportPlan, type ImportSource, importArchive, planImport } from "../../api/archive.ts";
 import { ApiError, errorMessage, hasErrorCode } from "../../api/client.ts";
-import { type Plan, refusalError } from "../../api/plan.ts";
+import { type Plan, type PlannedConfig, refusalError } from "../../api/plan.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
@@ -74,12 +74,18 @@ function Lines({ tone, lines }: { tone: "bad" | "warn"; lines: string[] }): JSX.
   );
 }
 
-function describeRefusals({ refusals, changes }: Plan): string[] {
-  return refusals.map((refusal) => {
+/** An import has no way around a policy, so its objection is a refusal too. */
+function describeRefusals({ refusals, policy, changes }: Plan): string[] {
+  return [...refusals, ...(policy ? [policy.reason] : [])].map((refusal) => {
     const change = refusal.change ? changes[refusal.change - 1] : undefined;
     return (change ? `${change.group}/${change.id}: ` : "") + refusalError(refusal).message;
   });
 }
+
+const describePendingRollouts = ({ group, id, rollouts }: PlannedConfig): string[] =>
+  rollouts
+    .filter((it) => it.state === "pending")
+    .map((it) => `${group}/${id}: ${t("errorOpenRollout", { rollout: String(it.id) })}`);
 
 function describeFailure(error: unknown): string {
   const reason = hasErrorCode(error, "conflict") ? t("importOutdated") : errorMessage(error);
@@ -103,7 +109,8 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
   const overwritten = changes.length - created;
   const mistakes = mistakesId(changes);
   const isAccepted = mistakes === "" || accepted === mistakes;
-  const isPossible = changes.length > 0 && preview?.plan.refusals.length === 0 && !query.isLoading;
+  const refusals = preview ? describeRefusals(preview.plan) : [];
+  const isPossible = changes.length > 0 && refusals.length === 0 && !query.isLoading;
   const rows = preview ? toRows(preview) : [];
   const choose = (chosen: File | undefined) => {
     setAccepted("");
@@ -151,12 +158,14 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
             lines={[
               ...preview.result.unrecognized.map(({ name, reason }) => t(`unrecognized_${reason}`, { name })),
               ...preview.result.omissions.map((it) => it.message),
+              ...changes.flatMap(describePendingRollouts),
             ]}
           />
           <ServerWarnings warnings={preview.plan.warnings} />
-          <Lines tone="bad" lines={describeRefusals(preview.plan)} />
+          <Lines tone="bad" lines={refusals} />
           <Findings
             changes={changes}
+            hasNames
             force={{ isChecked: isAccepted, onChange: (isChecked) => setAccepted(isChecked ? mistakes : "") }}
           />
         </>

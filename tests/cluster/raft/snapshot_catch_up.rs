@@ -49,7 +49,6 @@ pub(crate) async fn write_until_purged(client: &Client, index: u64) -> RaftState
 
 /// Writes several blocks of history and waits for a snapshot, from which the next one copies them.
 async fn fill_history_blocks(cluster: &Cluster) {
-    cluster.wait_for_feature_level().await;
     let client = cluster.client(cluster.leader().await);
     let mut rng = TestRng::from_seed(1);
     for _ in 0..16 {
@@ -66,6 +65,7 @@ async fn applied_index(client: &Client) -> u64 {
 #[tokio::test]
 async fn killed_node_catches_up_from_snapshot() {
     let mut cluster = Cluster::start_with(3, &Options::small_log()).await;
+    cluster.wait_for_feature_level().await;
     fill_history_blocks(&cluster).await;
     let removed = Key::new("removed");
     cluster.client(0).publish(&removed, "x").await.acknowledged();

@@ -268,6 +268,10 @@ impl Replay {
             let (status, output) = (response.status.into(), parse(response.text()));
             return (StepResult { status, output }, String::new());
         }
+        // The last release refuses to recover a data directory of a higher feature level.
+        if words.starts_with(&["quorate", "cluster", "recover"]) {
+            return self.run_cli(QUORATE, words).await;
+        }
         let (result, stderr) = self.run_cli(&self.binaries.cli, words).await;
         if !stderr.contains("is too old for this command") {
             return (result, stderr);

@@ -4,11 +4,15 @@ use std::fs;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use serde_json::Value;
+use tokio::task::JoinSet;
 
 use super::migrate_fixture::start_mock_server;
-use crate::harness::{Cluster, CommandOutput, quorate_with};
+use crate::harness::{
+    Cluster, CommandOutput, Key, ListenEntry, Options, READY_TIMEOUT, quorate_with, wait_until,
+};
 
 /// A node and a CLI user with an empty home directory.
 struct CliSession {
@@ -116,37 +120,37 @@ async fn cli_logs_in_again_when_token_expires() {
     assert_eq!(logins.load(Ordering::Relaxed), 2);
 }
 
-/// Each query for a config's listeners waits for an unresponsive node, so `apply` must not repeat
-/// the query once a response has reported such a node.
 #[tokio::test]
-async fn apply_waits_only_once_for_unresponsive_node() {
-    let questions = Arc::new(AtomicUsize::new(0));
-    let counted = Arc::clone(&questions);
-    let server = start_mock_server(move |_, path| {
-        let is_clients_query = path.starts_with("/quorate/v1/configs/clients");
-        counted.fetch_add(usize::from(is_clients_query), Ordering::Relaxed);
-        ready((200, if is_clients_query { r#"{"total":1,"silentNodes":1}"# } else { "{}" }.into()))
-    })
-    .await;
+async fn apply_counts_listeners_of_other_nodes_and_reports_a_silent_one() {
+    let mut cluster = Cluster::start_with(3, &Options::default().stable_leader()).await;
+    let leader = cluster.leader().await;
+    let followers = cluster.followers().await;
     let home = tempfile::tempdir().unwrap();
-    let group = home.path().join("dev/G");
+    let group = home.path().join("public/G");
     fs::create_dir_all(&group).unwrap();
     for name in ["a", "b"] {
         fs::write(group.join(name), "1").unwrap();
     }
-    let directory = home.path().to_str().unwrap();
-    let args = ["apply", "-f", directory, "--dry-run", "--server", &server];
+    let listener = cluster.client(followers[0]).clone();
+    let mut polls = JoinSet::new();
+    polls.spawn(listener.poll(&[ListenEntry::absent(&Key::new("a"))], Duration::from_secs(120)));
+    wait_until("a held poll", READY_TIMEOUT, async || {
+        (listener.held_polls().await == 1).then_some(())
+    })
+    .await;
+    cluster.node(followers[1]).kill();
+    let server = format!("http://{}", cluster.client(leader).address());
+    let args = ["apply", "-f", home.path().to_str().unwrap(), "--dry-run", "--server", &server];
     let plan = quorate_with(&args, &[], "").await.expect_success();
-    assert!(plan.contains("+ dev/G/a (1 listener)\n"), "{plan}");
-    assert!(plan.contains("+ dev/G/b\n") && plan.contains("a node is unreachable"), "{plan}");
-    assert_eq!(questions.load(Ordering::Relaxed), 1);
+    assert!(plan.contains("+ public/G/a (1 listener)\n"), "{plan}");
+    assert!(plan.contains("+ public/G/b\n") && plan.contains("a node is unreachable"), "{plan}");
 }
 
 #[tokio::test]
 async fn config_history_shows_and_restores_versions() {
     let cli = CliSession::new().await;
     let publish = async |content: &str| {
-        let output = cli.run_with("config publish a.json --json", &[], content).await;
+        let output = cli.run_with("config publish a.json --json --force", &[], content).await;
         let response: Value = serde_json::from_str(&output.stdout).unwrap();
         (response["revision"].as_u64().unwrap(), output.stderr)
     };

@@ -60,8 +60,8 @@ async fn guessed_commands_work() {
     assert_eq!(cli.json("mcp get notes").await["versionDetail"]["version"], "2.0.0");
 
     cli.ok("namespace create live").await;
-    Cli::check(&cli.run("config publish live/a", "1").await, 0, "live/DEFAULT_GROUP/a");
-    for name in ["live/b", "other/a", "live/DEFAULT_GROUP/a"] {
+    Cli::check(&cli.run("config publish live/a", "1").await, 1, "live/DEFAULT_GROUP/a");
+    for name in ["public/live/a", "live/b", "other/a", "live/DEFAULT_GROUP/a"] {
         assert_eq!(cli.run(&format!("config publish {name}"), "1").await.stderr, "", "{name}");
     }
 }

@@ -250,6 +250,10 @@ impl ReleaseCheck<'_> {
             return Ok(());
         }
         let document = facts.document.get_or_try_init(|| self.fetch_document()).await?;
+        // A plan writes nothing, and its response shows whether the node has understood the request.
+        if document.is_none() && old_response::is_plan(path) {
+            return Ok(());
+        }
         let Some(mut error) = mismatch(document.as_ref(), &used) else { return Ok(()) };
         let reported = facts.release.get_or_init(|| self.fetch_release()).await.clone();
         match &mut error {

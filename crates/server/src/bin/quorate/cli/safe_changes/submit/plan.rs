@@ -191,7 +191,7 @@ impl ChangePlan for AtomicPlan {
     }
 
     fn source(&self, _name: &ResourceName) -> Option<String> {
-        self.file.clone()
+        self.file.clone().filter(|file| file != "-")
     }
 
     async fn expect_deletions(

@@ -279,7 +279,11 @@ impl Replay {
         let step = words.join(" ");
         let is_listed = NEEDS_NEW_ROUTE.into_iter().any(|command| step.contains(command));
         assert!(is_listed && self.binaries.server != QUORATE, "{step}: {stderr}");
-        self.run_cli(&self.binaries.server, words).await
+        // That CLI has the old defaults, and lacks the flags that keep them.
+        let mut changed = CHANGED_DEFAULTS.into_iter();
+        let added = changed.find(|it| step == self.expand(&format!("{} {}", it.0, it.1)));
+        let recorded = words.len() - added.map_or(0, |it| it.1.split(' ').count());
+        self.run_cli(&self.binaries.server, &words[..recorded]).await
     }
 
     async fn run_cli(&self, cli: &str, words: &[&str]) -> (StepResult, String) {

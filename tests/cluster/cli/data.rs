@@ -170,7 +170,7 @@ async fn unknown_namespace_gets_one_warning() {
         ("config history -n Staging", 0),
         ("service list -n Staging", 0),
         ("service get Staging/G/orders", 1),
-        ("config publish Staging/G/c", 0),
+        ("config publish Staging/G/c --force", 0),
         ("config publish Staging/G/c", 0),
         ("apply -f ~/tree", 0),
     ] {

@@ -25,7 +25,7 @@ use crate::domain::rollout::redelivery::RedeliveryOffer;
 #[derive(schemars::JsonSchema)]
 #[schemars(rename_all = "camelCase")]
 #[expect(dead_code, reason = "only the schema is used")]
-pub(super) struct RequestedConfig {
+pub(crate) struct RequestedConfig {
     #[schemars(default)]
     namespace: String,
     group: String,

@@ -46,6 +46,7 @@ pub(super) struct RollbackRequest {
     #[cfg_attr(test, schemars(range(min = 1)))]
     history: Option<u64>,
     /// The config whose last change to undo. Requires permission to list its history.
+    #[cfg_attr(test, schemars(with = "Option<crate::api::native_types::config::RequestedConfig>"))]
     config: Option<ConfigName>,
     /// With config: restore its version at this revision. Changes nothing if the content is the same.
     to_revision: Option<u64>,

@@ -1,6 +1,6 @@
 //! Prints the warnings in the server's plan, and stops a command at its mistakes.
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use quorate::api::native_types::plan::{DiffScope, Finding, PlanReport, PlannedConfig};
 use quorate::codec::shell;
 
@@ -111,7 +111,10 @@ async fn fetch(ctx: &CommandContext, changes: &[ConfigChange]) -> Result<PlanRep
 fn report(ctx: &CommandContext, plan: &PlanReport, force: bool) -> Result<()> {
     let findings = SortedFindings::of(ctx, plan, force, |_| None);
     findings.warnings.iter().for_each(|warning| print_error(warning));
-    Ok(findings.check()?)
+    let Err(mistakes) = findings.check() else { return Ok(()) };
+    // The server's own validation says more, and --force would not help.
+    let invalid = plan.refusals.iter().find(|it| it.code == "invalid_content");
+    Err(invalid.map_or_else(|| mistakes.into(), |it| anyhow!("{}", it.message)))
 }
 
 /// Prints the warnings about content that another route will store, and fails at a mistake.
@@ -127,6 +130,7 @@ pub(in crate::cli) async fn check(
 pub(in crate::cli) async fn check_name(ctx: &CommandContext, name: &ResourceName) -> Result<()> {
     let publish = ConfigPublish::new(name, "{}".to_owned(), FileMetadata::default(), None);
     let mut plan = fetch(ctx, &[publish.into()]).await?;
+    plan.refusals.clear();
     let codes = [Finding::DISPLAY_NAME, Finding::GROUP_IS_NAMESPACE];
     for config in &mut plan.changes {
         config.findings.retain(|finding| codes.contains(&finding.code.as_str()));

@@ -299,7 +299,7 @@ fn secret_parts(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns whether a secret is unlikely to occur by chance. Masking every `root` or `1` would hide
 /// ordinary values, and would give the secret away.
-pub(super) fn is_distinctive(secret: &str) -> bool {
+pub(crate) fn is_distinctive(secret: &str) -> bool {
     let is_unusual = |it: char| !it.is_lowercase() && !"-_./ ".contains(it);
     let is_mixed = secret.contains(char::is_alphabetic) && secret.chars().skip(1).any(is_unusual);
     let is_name = secret.starts_with("${") || !is_mixed && secret.contains(['.', '/']);

@@ -20,6 +20,7 @@ use crate::document::readers;
 use crate::document::replace::{self, OccurrenceForm, ValueOccurrence};
 use crate::document::text::slice;
 use crate::domain::config::masking::definitions::has_secret_profile;
+use crate::domain::config::masking::detection::is_distinctive;
 use crate::domain::config::masking::view::PLACEHOLDER;
 use crate::domain::config::masking::{ContentVersion, NamespaceSecrets};
 
@@ -44,7 +45,8 @@ impl KeptText {
                 && right.starts_with(|it: char| it.is_ascii_alphanumeric())
         };
         let stands_alone = |(at, _): (usize, &str)| {
-            !is_joined(slice(value, ..at), text)
+            // A password can follow an option directly, as in `mysql -pPASSWORD`.
+            (is_distinctive(text) || !is_joined(slice(value, ..at), text))
                 && !is_joined(text, slice(value, at + text.len()..))
         };
         if form == OccurrenceForm::Encoded || value.match_indices(text).any(stands_alone) {
@@ -251,5 +253,19 @@ impl ReplacementPage<'_> {
             Some(ProfileKey { profile: profile.to_owned(), path }.to_string())
         };
         found.iter().map(|it| name(it).unwrap_or_else(|| PLACEHOLDER.to_owned())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn password_after_an_option_is_the_old_value_but_a_longer_word_is_not() {
+        let is_old =
+            |value, text| KeptText::of(value, text, OccurrenceForm::InWord) == KeptText::OldValue;
+        assert!(is_old("mysql -pHunter2! shop", "Hunter2!"));
+        assert!(!is_old("15s", "5s"));
+        assert!(!is_old("orders-v10", "orders-v1"));
     }
 }

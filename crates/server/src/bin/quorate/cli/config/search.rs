@@ -73,9 +73,10 @@ impl SearchGaps {
 
 pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Result<String> {
     let group = ctx.group();
-    let masking = masking_query(ctx.is_revealed);
+    // Even with `--reveal`, `mask` decides the line numbers in what the user may not read.
+    let reveal = if ctx.is_revealed { "reveal=true&" } else { "" };
     let filter = parameter("group", group.map(str::to_owned));
-    let path = format!("{ROUTE}?{}{filter}lines=100&{masking}&", ctx.namespace_query());
+    let path = format!("{ROUTE}?{}{filter}lines=100&mask=built-in&{reveal}", ctx.namespace_query());
     let mut gaps = SearchGaps::default();
     let fetch = async |path: String| gaps.fetch(ctx, &path, text).await;
     let RowList { rows, is_truncated } =

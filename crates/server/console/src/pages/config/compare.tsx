@@ -291,7 +291,7 @@ function List({ differences, to, isPreselected, onChanged }: ListProps): JSX.Ele
       </div>
       <PlannedChanges
         all={all}
-        diff={(it) => <PlannedDiff plan={it} names={[namespaceName(to), namespaceName(namespace.value)]} />}
+        renderDiff={(it) => <PlannedDiff plan={it} names={[namespaceName(to), namespaceName(namespace.value)]} />}
         selection={mayWrite ? rows : undefined}
         promotion={{ isOffered: isPromotable, start: setPromoted }}
       />

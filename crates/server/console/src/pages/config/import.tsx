@@ -147,7 +147,7 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
       {preview && (
         <>
           <div class="import-preview">
-            <PlannedChanges all={rows} diff={(row) => <FileDiff source={preview.source} row={row} />} />
+            <PlannedChanges all={rows} renderDiff={(row) => <FileDiff source={preview.source} row={row} />} />
           </div>
           <p role="status">
             {t("importPlan", { n: created, overwritten, skipped: preview.result.skipped.length })}{" "}

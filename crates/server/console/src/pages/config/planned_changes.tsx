@@ -60,7 +60,7 @@ export function PlannedDiff({ plan, names }: { plan: PlannedChange; names: Names
 
 interface PlannedChangesProps<T> {
   all: T[];
-  diff: (item: T) => JSX.Element;
+  renderDiff: (item: T) => JSX.Element;
   selection?:
     | {
         isSelectable: (item: T) => boolean;
@@ -75,7 +75,7 @@ export const MAX_RENDERED_ROWS = 1000;
 
 export function PlannedChanges<T extends PlannedRow>({
   all,
-  diff,
+  renderDiff,
   selection,
   promotion,
 }: PlannedChangesProps<T>): JSX.Element {
@@ -137,7 +137,7 @@ export function PlannedChanges<T extends PlannedRow>({
       </table>
       {open !== undefined && (
         <Dialog title={pairName(open)} size="large" onClose={() => setOpen(undefined)}>
-          <div class="body review last">{diff(open)}</div>
+          <div class="body review last">{renderDiff(open)}</div>
           {promotion?.isOffered(open) && <footer>{promoteButton(open, "button primary")}</footer>}
         </Dialog>
       )}

@@ -266,7 +266,7 @@ test("the policy editor names an invalid field, and weakening the policy needs a
   await submit(page.getByRole("dialog"), "Request approval");
   await page.getByRole("region", { name: "Approvals" }).getByText("0 of 2").waitFor();
   await navigateTo(page, "Overview");
-  await page.getByRole("region", { name: "Open rollouts" }).getByText("policy.json").waitFor();
+  await page.getByRole("region", { name: "Open rollouts" }).locator('a[href*="ns=edited"]').getByText("policy.json").waitFor();
   await close();
 });
 

@@ -175,7 +175,7 @@ test("a required strategy applies to the rollback, and a running rollout blocks 
   await until("the start", async () => (await getRollout(id)).state === "running");
   await page.goto("/console/changes?ns=staged");
   await button(page.getByRole("row", { name: /db\.yaml.*Updated/ }), "Roll back").click();
-  await form.getByRole("alert").filter({ hasText: "also changes this configuration" }).getByRole("link").waitFor();
+  await form.getByRole("alert").filter({ hasText: "blocks other changes" }).getByRole("link").waitFor();
   assert.ok(await form.locator("[type=submit]").isDisabled());
   await close();
 });

@@ -30,6 +30,8 @@ const MESSAGES: Readonly<Record<string, MessageKey>> = {
   declaration: "pitfallDeclaration",
   encoding: "pitfallEncoding",
   split_text: "pitfallSplitText",
+  old_profile_key: "pitfallOldProfileKey",
+  profile_expression: "pitfallProfileExpression",
   too_many_keys: "pitfallTooManyKeys",
   more_warnings: "pitfallMoreWarnings",
 };

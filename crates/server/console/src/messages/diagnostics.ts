@@ -90,6 +90,14 @@ export const DIAGNOSTICS = {
     "Java cannot load this XML version; declare version 1.0",
     "Java 无法加载此 XML 版本，请声明为版本 1.0",
   ],
+  pitfallOldProfileKey: [
+    "Spring Boot 3 does not start with spring.profiles as a key; from Spring Boot 2.4, write spring.config.activate.on-profile",
+    "Spring Boot 3 无法加载 spring.profiles；2.4 起请使用 spring.config.activate.on-profile",
+  ],
+  pitfallProfileExpression: [
+    "Spring Boot does not start with this profile expression; put parentheses where & and | meet, or add the missing profile name",
+    "Spring Boot 无法加载此 profile 表达式；混用 & 和 | 时请加括号，或补全名称",
+  ],
   pitfallEncoding: [
     "the declared encoding is wrong, because clients receive UTF-8; declare UTF-8",
     "客户端收到的是 UTF-8，声明的编码有误，请声明为 UTF-8",

@@ -50,6 +50,8 @@ export const PUBLISHING = {
   finding_lfs_pointer: ["a Git LFS pointer", "内容是 Git LFS 指针"],
   finding_link_path: ["the path of a symbolic link", "内容是符号链接的路径"],
   finding_masked_placeholder: ["a masked value", "内容包含 <quorate:masked>"],
+  finding_display_name: ["the namespace is not given by its ID", "命名空间不存在，请使用命名空间 ID"],
+  finding_group_is_namespace: ["the new group's name is a namespace ID", "新分组的名称是一个命名空间 ID"],
   alsoChanges: ["Also changes: {list}", "还会变更：{list}"],
   publishAll: ["Publish all {n}", "全部发布（{n}）"],
   publishTitle: ["Publish {name} to {namespace}", "发布 {name} 到 {namespace}"],

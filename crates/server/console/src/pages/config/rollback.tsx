@@ -140,7 +140,9 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
   const [wantsBypass, setWantsBypass] = useState(false);
   const [reason, setReason] = useState("");
   const [selected, setSelected] = useState("");
-  const { changes, policy, expected, revertedRollout } = plan;
+  const { changes, expected, revertedRollout } = plan;
+  // Neither an approval nor an emergency avoids the other refusals.
+  const policy = plan.refusals.length === 0 ? plan.policy : undefined;
   const isEmergency = wantsBypass && policy?.mayBypass === true;
   const isRequest = Boolean(policy) && !isEmergency;
   const refusal = plan.refusals[0] ?? (isRequest ? policy?.approvalRefusal : undefined);
@@ -256,7 +258,7 @@ function RollbackDialog({ children, ...props }: RollbackProps): JSX.Element | nu
     const plan = await planRollback(target, isRevealed, signal).catch((cause: unknown) => {
       throw isNotFound(cause) ? new Error(t("versionNotRetained"), { cause }) : cause;
     });
-    const rollout = plan.policy?.revertRollout;
+    const rollout = plan.refusals.length === 0 && plan.policy?.revertRollout;
     const revertible = rollout ? await getRollout(rollout, signal).catch(() => undefined) : undefined;
     return { plan, revertible, subject };
   };

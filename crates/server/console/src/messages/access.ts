@@ -100,7 +100,6 @@ export const ACCESS = {
   revocationAction_delete: ["Disconnect and delete user", "断开并删除用户"],
 
   roles: ["Roles", "角色"],
-  roleName: ["Role", "角色"],
   roleMembers: ["Assigned to", "已分配给"],
   role_anonymous: ["Requests without credentials", "未携带凭据的请求"],
   role_dns: ["DNS queries", "DNS 查询"],
@@ -207,7 +206,6 @@ export const ACCESS = {
   permissionRevoked: ["Revoked {resource} from role {name}.", "已撤销角色 {name} 对 {resource} 的权限。"],
 
   tokenId: ["Token ID", "令牌 ID"],
-  tokenUser: ["User", "用户"],
   tokenAllUsers: ["All users", "全部用户"],
   tokenAllRoles: ["All of the user's permissions", "该用户的全部权限"],
   tokenLimitRoles: ["Limit the token to selected roles", "将令牌限定为所选角色"],
@@ -347,7 +345,6 @@ export const ACCESS = {
     "Credentials for applications, scripts and CI jobs. A token never has more permissions than its user.",
     "供应用、脚本和 CI 任务使用的凭据。令牌的权限不会超过其所属用户。",
   ],
-  accountPassword: ["Password", "密码"],
   createRoleFirst: ["No roles exist yet. Create one on the Roles tab.", "尚无角色。请先在“角色”页签中创建。"],
   authModeAndDenials: ["Auth mode and denials", "鉴权模式与拒绝记录"],
   resourcePattern: ["Pattern", "表达式"],

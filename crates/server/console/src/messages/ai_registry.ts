@@ -22,7 +22,6 @@ export const AI_REGISTRY = {
   ],
   aiOpenLatest: ["Open the latest version", "查看最新版本"],
   aiLiveEndpoints: ["Live endpoints", "在线端点"],
-  aiEndpointHealthy: ["Healthy", "健康"],
   aiNotCheckedHint: [
     "Clients receive this address even if nothing listens there.",
     "即使该地址没有服务在监听，客户端也会获取到它。",
@@ -159,5 +158,4 @@ export const AI_REGISTRY = {
   agentSkillId: ["Skill ID", "技能 ID"],
   agentSkillName: ["Skill name", "技能名称"],
   agentSkillDescription: ["Skill description", "技能描述"],
-  agentSkillTags: ["Tags", "标签"],
 } as const;

@@ -36,8 +36,6 @@ export const CLIENTS = {
   clientNameFrom_service: ["The application is named after its service.", "应用名称取自它注册的服务。"],
   clientNameFrom_user: ["The application is named after its user.", "应用名称取自它的用户。"],
   clientSdk: ["SDK", "SDK"],
-  clientConfigs: ["Configurations", "配置数"],
-  clientServices: ["Services", "服务数"],
   clientSource: ["Connects from", "连接来源"],
   clientSeenAt: ["Last seen {time}", "最近活动：{time}"],
   clientViewDenial: ["View denial", "查看拒绝记录"],

@@ -162,7 +162,6 @@ export const CONFIGS = {
   touched_busy: ["Keys unknown: the node is busy. Reload later.", "配置项未知：节点繁忙，请稍后重试。"],
   touchedMore: ["and {n} more", "另有 {n} 项"],
   keyHistoryTitle: ["History of {name}", "{name} 的历史记录"],
-  keyHistoryValue: ["Value", "值"],
   historyFromCreation: [
     "The history goes back to the creation at revision {revision} ({time}).",
     "历史记录始于创建时的版本 {revision}（{time}）。",

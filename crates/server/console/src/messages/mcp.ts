@@ -112,7 +112,6 @@ export const MCP = {
   mcpHost: ["Host", "主机"],
   mcpHostRule: ["Enter a host name or an IP address, without a port.", "请输入主机名或 IP 地址，不含端口。"],
   mcpPort: ["Port", "端口"],
-  mcpPortRule: ["Enter a port from 1 to 65535.", "请输入 1 到 65535 之间的端口。"],
   mcpCommand: ["Start command", "启动命令"],
   mcpCommandHint: [
     "JSON with command, args and env, or a complete mcpServers configuration.",

@@ -5,8 +5,6 @@ export const OPERATIONS = {
     "Logins, denied requests and changes on all nodes, newest first.",
     "所有节点上的登录、被拒绝的请求和变更，按时间倒序排列。",
   ],
-  auditTime: ["Time", "时间"],
-  auditUser: ["User", "用户"],
   auditUserFilter: ["Exact username", "完整用户名"],
   auditSource: ["Source address", "来源地址"],
   auditAction: ["Action", "动作"],
@@ -31,7 +29,6 @@ export const OPERATIONS = {
   auditPage: ["Page {n}", "第 {n} 页"],
   auditNewer: ["Newer", "较新"],
   auditOlder: ["Older", "较早"],
-  auditRefresh: ["Refresh", "刷新"],
   auditTruncated: [
     "Older records are omitted. Narrow the filters to see them.",
     "更早的记录未显示。请缩小筛选范围后查看。",

@@ -106,7 +106,6 @@ export const POLICIES = {
     "最多 64 个字符，只能包含字母、数字、- 和 _，且不能为 default 或 none。",
   ],
   strategyOnUnknown: ["If a gate has no result", "门禁没有结果时"],
-  strategyRollBack: ["Roll back", "回滚"],
   stepIncomplete: ["Step {n} needs valid clients and a bake time.", "请填写第 {n} 批的客户端和观察时间。"],
   gateAdd: ["Add gate", "添加门禁"],
   gateNumber: ["Gate {n}", "门禁 {n}"],

@@ -61,7 +61,6 @@ export const REACH = {
   receivedProfile: ["Profile", "Profile"],
   receivedRepeated: ["Several definitions", "多个定义"],
   receivedFilter: ["Filter by key, in any spelling", "筛选配置项，不限写法"],
-  receivedRefresh: ["Refresh", "刷新"],
   receivedContent_absent: ["The configuration did not exist at the last read.", "最近读取时配置不存在"],
   receivedContent_noKeys: ["This format has no keys.", "此格式没有配置项。"],
   receivedContent_hidden: ["The keys are not listed.", "配置项未列出。"],

@@ -3,7 +3,6 @@
 export const SERVICE_EVENTS = {
   serviceEvents: ["Events", "事件"],
   noServiceEvents: ["No events in this period", "该时间段内没有事件"],
-  serviceEventTime: ["Time", "时间"],
   serviceEventType: ["Event", "事件"],
   serviceEventDetail: ["Details", "详情"],
   serviceEventPeriod: ["Period", "时间范围"],

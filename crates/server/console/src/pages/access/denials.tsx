@@ -84,7 +84,7 @@ export function Denials({ query, access, onChange }: AccessProps & { query: Quer
             <thead>
               <tr>
                 {(
-                  ["auditUser", "denialPermission", "denialClient", "denialCount", "denialLast", "actions"] as const
+                  ["user", "denialPermission", "denialClient", "denialCount", "denialLast", "actions"] as const
                 ).map((it) => (
                   <th key={it}>{t(it)}</th>
                 ))}

@@ -140,7 +140,7 @@ export function GrantDialog({ target, initial, access, onChange, onClose }: Gran
     >
       {target.kind !== "role" && (
         <Field
-          label={t("roleName")}
+          label={t("role")}
           value={typedRole}
           onInput={setTypedRole}
           hint={user && t("grantRoleHint", { name: user.name })}

@@ -132,7 +132,7 @@ export function Roles({ access, onChange }: AccessProps): JSX.Element {
       <table>
         <thead>
           <tr>
-            <th>{t("roleName")}</th>
+            <th>{t("role")}</th>
             <th>{t("permissions")}</th>
             <th>{t("roleMembers")}</th>
             <th>{t("actions")}</th>

@@ -50,7 +50,7 @@ function CreateTokenDialog({ access, onChange, onClose }: AccessDialogProps): JS
     secretDialog ?? (
       <FormDialog title={t("createToken")} action={t("create")} isReady={isReady} onDone={create} onClose={closeForm}>
         <SelectField
-          label={t("tokenUser")}
+          label={t("user")}
           value={name}
           values={access.users.map((it) => it.name)}
           named={(value) => value || t("tokenSelectUser")}
@@ -129,7 +129,7 @@ function TokenTable({ access, onRevoke }: { access: Access; onRevoke: (token: Ap
     <table>
       <thead>
         <tr>
-          {(["tokenUser", "tokenId", "roles", "tokenExpires", "tokenLastUsed", "actions"] as const).map((it) => (
+          {(["user", "tokenId", "roles", "tokenExpires", "tokenLastUsed", "actions"] as const).map((it) => (
             <th key={it}>{t(it)}</th>
           ))}
         </tr>
@@ -157,7 +157,7 @@ export function TokensPage(): JSX.Element {
       toolbar={
         <FilterSelect
           name="user"
-          label={t("tokenUser")}
+          label={t("user")}
           options={[{ value: "", label: t("tokenAllUsers") }, ...users]}
         />
       }

@@ -39,7 +39,7 @@ function PasswordFields({ username, password, onChange }: PasswordFieldsProps): 
     <>
       {password !== null && (
         <Field
-          label={t("accountPassword")}
+          label={t("password")}
           type="password"
           value={password}
           onInput={onChange}

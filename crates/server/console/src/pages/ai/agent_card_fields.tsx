@@ -62,7 +62,7 @@ function SkillFields(props: PartProps): JSX.Element {
       </div>
       <TextAreaField label={t("agentSkillDescription")} rows={2} {...text("description")} />
       <div class="field-row">
-        <LinesField label={t("agentSkillTags")} {...lines("tags")} />
+        <LinesField label={t("tags")} {...lines("tags")} />
         <LinesField label={t("agentExamples")} {...lines("examples")} />
       </div>
     </>

@@ -44,7 +44,7 @@ function EndpointTable({ rows }: { rows: EndpointRow[] }): JSX.Element {
             </td>
             <td class="nowrap">
               {isChecked ? (
-                <Status tone="good">{t("aiEndpointHealthy")}</Status>
+                <Status tone="good">{t("healthy")}</Status>
               ) : (
                 <Status title={t("aiNotCheckedHint")}>{t("instanceNotChecked")}</Status>
               )}

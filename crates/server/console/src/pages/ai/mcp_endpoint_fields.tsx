@@ -112,7 +112,7 @@ export function EndpointFields({ form, canKeep, onChange }: EndpointFieldsProps)
             label={t("mcpPort")}
             value={port}
             onInput={set("port")}
-            error={port === "" || isPort(port.trim()) ? undefined : t("mcpPortRule")}
+            error={port === "" || isPort(port.trim()) ? undefined : t("invalidCheckPort")}
             isRequired
           />
         </div>

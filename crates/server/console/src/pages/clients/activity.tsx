@@ -71,7 +71,7 @@ export function ActivityCard({ clients }: { clients: Client[] }): JSX.Element {
   return (
     <Card title={t("clientActivity")} isFlush>
       {rows.length > 0 && (
-        <Table label={t("clientActivity")} columns={["serviceEventTime", "serviceEventType", "serviceEventDetail"]}>
+        <Table label={t("clientActivity")} columns={["changeTime", "serviceEventType", "serviceEventDetail"]}>
           {rows.toSorted(newestFirst).map((it) => (
             <tr key={"client" in it ? `${it.client.id} ${it.time}` : it.number}>
               <td>{formatDateTime(it.time)}</td>

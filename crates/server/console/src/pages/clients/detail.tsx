@@ -23,7 +23,7 @@ import { ClientTabs, isKeysTab, KeysTab } from "./keys.tsx";
 import { ClientResults, PAGE_SIZE, Pager } from "./results.tsx";
 import { ServicesCard } from "./services.tsx";
 
-const COLUMNS = ["address", "namespace", "auditUser", "clientSdk", "state"] as const;
+const COLUMNS = ["address", "namespace", "user", "clientSdk", "state"] as const;
 const COLLAPSED_ROWS = 6;
 /** The server's largest page. It cannot select the clients without a name. */
 const MAX_CLIENTS = 10_000;
@@ -73,7 +73,7 @@ function ProcessRow({ client }: { client: Client }): JSX.Element {
       <td>
         <NamespaceLabels ids={namespaces} />
       </td>
-      <td data-label={t("auditUser")}>{displayName(client.user) || "–"}</td>
+      <td data-label={t("user")}>{displayName(client.user) || "–"}</td>
       <td>
         {[client.sdk, ...client.protocols.map(protocolName)].filter(Boolean).join(" · ")}
         <small class="cell-note">{`${t("node")} ${client.nodes.join(", ")}`}</small>

@@ -137,7 +137,7 @@ export function KeysTab(selection: KeysSelection): JSX.Element {
   const [isRevealing, setRevealing] = useState(false);
   const refresh = (
     <button type="button" class="button small" aria-busy={query.isLoading} onClick={query.refetch}>
-      {t("receivedRefresh")}
+      {t("refresh")}
     </button>
   );
   const render = (masked: ReceivedKeys) => {

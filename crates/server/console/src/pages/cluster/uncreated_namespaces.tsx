@@ -37,7 +37,7 @@ export function UncreatedNamespaces({ counts }: { counts: Counts["namespaces"] }
       <table>
         <thead>
           <tr>
-            {(["namespaceId", "clientConfigs", "clientServices", "dataSize", "description"] as const).map((it) => (
+            {(["namespaceId", "overviewConfigs", "overviewServices", "dataSize", "description"] as const).map((it) => (
               <th key={it}>{t(it)}</th>
             ))}
           </tr>
@@ -53,8 +53,8 @@ export function UncreatedNamespaces({ counts }: { counts: Counts["namespaces"] }
                   <NamespaceLabel id={id} />
                 </a>
               </td>
-              <td data-label={t("clientConfigs")}>{formatNumber(configs)}</td>
-              <td data-label={t("clientServices")}>{formatNumber(services)}</td>
+              <td data-label={t("overviewConfigs")}>{formatNumber(configs)}</td>
+              <td data-label={t("overviewServices")}>{formatNumber(services)}</td>
               <SizeCell bytes={bytes} />
               <td class="grow muted">{uncreatedHint(id)}</td>
             </tr>

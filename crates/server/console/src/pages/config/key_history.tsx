@@ -12,7 +12,7 @@ import { usePagedQuery } from "../../hooks/query.ts";
 import { formatDateTime, t } from "../../i18n.ts";
 import { describeHistoryEnd, describeUnknownKeys } from "./touched_keys.tsx";
 
-const COLUMNS = ["changeRevision", "changeTime", "changeAuthor", "keyHistoryValue", "changeNote"] as const;
+const COLUMNS = ["changeRevision", "changeTime", "changeAuthor", "entryValue", "changeNote"] as const;
 
 function Values({ change: entry, name }: { change: Change; name: string }): JSX.Element {
   const { touched } = entry;

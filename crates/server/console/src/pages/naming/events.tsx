@@ -98,7 +98,7 @@ function EventTable({ events }: { events: ServiceEvent[] }): JSX.Element {
     <table>
       <thead>
         <tr>
-          <th>{t("serviceEventTime")}</th>
+          <th>{t("changeTime")}</th>
           <th>{t("serviceEventType")}</th>
           <th>{t("serviceEventDetail")}</th>
         </tr>

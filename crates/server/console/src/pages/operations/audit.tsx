@@ -22,7 +22,7 @@ import { VerifyAuditDialog } from "./verify_audit.tsx";
 
 const RANGES = ["1h", "24h", "7d", "30d", "365d"] as const;
 const DEFAULT_RANGE = "24h";
-const COLUMNS = ["auditTime", "auditUser", "auditAction", "resource", "auditOutcome", "auditSource"] as const;
+const COLUMNS = ["changeTime", "user", "auditAction", "resource", "auditOutcome", "auditSource"] as const;
 const TONES = { done: "good", refused: "bad", observed: "warn", failed: "bad", unfinished: "warn" } as const;
 
 function renderRow(record: AuditRecord, index: number): JSX.Element {
@@ -130,7 +130,7 @@ export function AuditPage(): JSX.Element {
         <>
           <button type="button" class="button" onClick={() => setGeneration(generation + 1)}>
             <Icon name="refresh" />
-            {t("auditRefresh")}
+            {t("refresh")}
           </button>
           <button type="button" class="button" onClick={() => setVerifying(true)}>
             <Icon name="audit" />

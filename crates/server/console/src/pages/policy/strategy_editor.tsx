@@ -74,7 +74,7 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
           label={t("strategyOnUnknown")}
           value={onUnknown === "rollback" ? onUnknown : "pause"}
           values={["pause", "rollback"]}
-          named={(it) => t(it === "pause" ? "rolloutAction_pause" : "strategyRollBack")}
+          named={(it) => t(it === "pause" ? "rolloutAction_pause" : "rollBack")}
           onChange={setOnUnknown}
         />
       </div>

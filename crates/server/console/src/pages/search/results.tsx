@@ -43,7 +43,7 @@ function ResultLink({
       <span class="mono">{name}</span>
       <span class="muted">
         <NamespaceLabel id={ns} /> · {group}
-        {isService && ` · ${t("searchService")}`}
+        {isService && ` · ${t("service")}`}
       </span>
       {isMasked && <Badge>{t("maskedBadge")}</Badge>}
     </a>

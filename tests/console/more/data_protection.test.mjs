@@ -119,8 +119,9 @@ test("no view fetches a secret until an audited reveal, which also allows editin
   await editor(page, "db.yaml").getByText(`${SECRET}-b`).waitFor();
   await until("the audit record", async () => (await auditRecords(server, "config reveal")).length === 1);
   const form = await reviewEdit(page, "db.yaml", "pool: 2\npassword: <quorate:masked>\n");
-  await button(form, "Publish").click();
   await form.getByRole("alert").getByText("The content was rejected").waitFor();
+  assert.ok(await button(form, "Publish").isDisabled());
+  assert.equal(await form.getByRole("checkbox", { name: "Publish anyway" }).count(), 0);
   await button(form, "Cancel").click();
   await button(page, "Discard draft").click();
   await confirm(page.getByRole("dialog"), "Discard draft");

@@ -50,6 +50,7 @@ test("the selected keys are promoted, unless the source has changed since the co
   const { page, close } = await compareWith("prod");
   const outdated = await openPromotion(page, "prod");
   await checkbox(outdated, "db.pool").check();
+  await button(outdated, "Promote").click({ trial: true });
   await publish("public", "db.yml", STAGING.replace("pool: 8", "pool: 9"));
   await button(outdated, "Promote").click();
   await outdated.getByText("Nothing was promoted").waitFor();
@@ -71,6 +72,7 @@ test("a clone shows its diff and replaced secrets, and mixed changes make one re
   const policy = JSON.stringify({ rules: [{ approvals: 1, strategy: "standard" }] });
   await world.server.publish("policy.json", policy, { groupName: "QUORATE", namespaceId: "guarded" });
   const promotion = await openPromotion(page, "guarded");
+  await checkbox(promotion, "db.pool").check();
   await button(promotion, "Request approval").waitFor();
   await button(promotion, "Cancel").click();
 

@@ -74,8 +74,8 @@ interface FindingsProps {
   changes: PlannedConfig[];
   /** Whether each finding names its config. By default it does if there are several. */
   hasNames?: boolean;
-  /** The state of the checkbox that accepts the mistakes. */
-  force?: { isChecked: boolean; onChange: (isChecked: boolean) => void };
+  /** The state of the checkbox that accepts the mistakes. It is absent if that would not help. */
+  force?: { isChecked: boolean; onChange: (isChecked: boolean) => void } | undefined;
 }
 
 export function Findings({ changes, hasNames = changes.length > 1, force }: FindingsProps): JSX.Element {

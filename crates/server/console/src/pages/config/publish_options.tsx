@@ -157,7 +157,7 @@ export function PublishOptions(props: PublishOptionsProps): JSX.Element {
   const errors = refusals.filter((it) => it.errorCode !== "in_rollout" || protection.lockedBy === undefined);
   return (
     <div class="publish-options">
-      <Findings changes={changes} force={server.force} />
+      <Findings changes={changes} force={refusals.length === 0 ? server.force : undefined} />
       {errors.length > 0 && (
         <Alert tone="bad">
           {errors.map(({ part, message }) => (

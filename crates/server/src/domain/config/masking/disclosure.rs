@@ -1,6 +1,7 @@
 //! Decides whether a copy of a config would disclose a secret. A view also masks a reference such as
 //! `${db.password}`, which discloses nothing.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use quorate_core::content::ContentType;
@@ -94,7 +95,28 @@ fn in_document(
     }
     let text = version.text();
     let text = text.trim_start_matches(BOM);
-    Ok(tree.comments.iter().any(|it| in_text(rules, slice(text, it.clone()))))
+    let has_lost_secret =
+        tree.format == DocumentFormat::Yaml && has_lost_secret(rules, &flat, text);
+    Ok(has_lost_secret || tree.comments.iter().any(|it| in_text(rules, slice(text, it.clone()))))
+}
+
+/// Returns whether YAML reads an unquoted secret as a comment, tag or anchor, and its value as empty.
+fn has_lost_secret(rules: &SecretRules, flat: &FlatContent<'_>, text: &str) -> bool {
+    static LOST: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"(?mR)([\w.-]+)["']?:[ \t]+([#!&]\S+)[ \t]*(?: #.*)?$"#)
+            .expect("a valid pattern")
+    });
+    let empty = flat.values.iter().filter(|it| it.scalar.value.is_empty());
+    let empty: BTreeSet<_> = empty.map(|it| last_segment(&it.path)).collect();
+    !empty.is_empty()
+        && LOST.captures_iter(text).any(|found| {
+            let (_, [name, value]) = found.extract();
+            empty.contains(last_segment(name)) && rules.is_secret(name, value)
+        })
+}
+
+fn last_segment(path: &str) -> &str {
+    path.rsplit('.').next().unwrap_or(path)
 }
 
 /// Returns whether a masked value is still secret without its references.
@@ -197,6 +219,19 @@ mod tests {
             ("a.yaml", "# The password is in the vault.\nport: 80", false),
             ("a.yaml", "# password: ${DB_PASSWORD}\nport: 80", false),
             ("a.properties", "#db.password= \n#db.user=app\nport=80", false),
+        ];
+        check(ContentType::Text, &cases);
+    }
+
+    #[test]
+    fn unquoted_secret_is_found_although_yaml_loses_it() {
+        let cases = [
+            ("a.yaml", "db:\n  password: #Hunter2xyz\n  port: 80\n", true),
+            ("a.yaml", "db.password: !Hunter2xyz\r\n", true),
+            ("a.yaml", "password: &Hunter2xyz # new\n", true),
+            ("a.yaml", "password: # in the vault\n", false),
+            ("a.yaml", "color: #ff0000\n", false),
+            ("a.yaml", "password: &shared ${DB_PASSWORD}\nnote:\n", false),
         ];
         check(ContentType::Text, &cases);
     }

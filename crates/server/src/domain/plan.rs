@@ -1,6 +1,7 @@
 //! The plan of an atomic change: its effect on each config, as the caller may see it.
 //!
 //! - [`findings`]: the mistakes and warnings. [`leftovers`]: those that tools leave in any file.
+//!   [`syntax`]: whether a syntax error is new.
 //! - [`refusals`]: the errors that the write would get.
 //!
 //! A caller can put a guess into a plan, and a plan leaves no trace. So without read permission, no
@@ -9,6 +10,7 @@
 pub(crate) mod findings;
 mod leftovers;
 pub(crate) mod refusals;
+mod syntax;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -64,6 +64,10 @@ async fn content_that_never_parsed_applies_and_accepts_edits() {
         Cli::check(&output, 0, "warning: invalid yaml in public/G/app.yaml: line 1");
         assert!(output.stdout.contains("made 3 changes"), "{output:#?}");
     }
+    for (name, broken) in [("app.yaml", "name: @project.name@\nv: [3\n"), ("rules.json", "// l\n{")]
+    {
+        Cli::check(&cli.run(&format!("config publish G/{name}"), broken).await, 1, "--force");
+    }
     cli.publish("valid.yaml", "a: 1\n").await;
     cli.publish("valid.yaml --type text", "a: {{ template }\n").await;
 }

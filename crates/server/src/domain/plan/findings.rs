@@ -13,6 +13,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::leftovers::Leftover;
+use super::syntax::SyntaxChange;
 use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Caller};
 use crate::document::findings::ContentWarning;
@@ -27,7 +28,7 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::rule_patterns::unmatched;
 use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::parser::parse_new;
-use crate::platform::work_queue::{SMALL_MEMORY, WORK_QUEUE, WorkClass};
+use crate::platform::work_queue::{LARGE_MEMORY, SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// A mistake or a warning.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,21 +191,32 @@ impl<'a> Inspector<'a> {
             }
             Err(error) => error,
         };
-        // Templates and lenient JSON never parse, and must stay editable.
-        let is_mistake = match stored {
-            Some(_) if error.is_over_limit => false,
-            Some(stored) if may_read => {
-                validation::inspect_in_queue(format, stored.content()).await?.is_ok()
+        let change = match stored.cloned().zip(format) {
+            Some((stored, format)) if may_read && !error.is_over_limit => {
+                let new = content.clone();
+                let bytes = stored.content_bytes() + new.len();
+                let compare =
+                    move || SyntaxChange::of(format, &stored.content(), &new, LARGE_MEMORY);
+                WORK_QUEUE.run(WorkClass::Draft, bytes, LARGE_MEMORY, compare).await?
             }
-            Some(_) => true,
-            None => false,
+            Some(_) if !error.is_over_limit => SyntaxChange::Broken,
+            Some(_) | None => SyntaxChange::NotWorse,
         };
+        let is_mistake = change != SyntaxChange::NotWorse;
+        let error = match change {
+            SyntaxChange::BrokenLeniently(further) => further,
+            SyntaxChange::NotWorse | SyntaxChange::Broken => Some(error),
+        };
+        let lenient_failure =
+            "the content is malformed even if comments and trailing commas are allowed";
+        let (line, column) = error.as_ref().map(|it| (it.line, it.column)).unzip();
+        let text = error.map_or_else(|| lenient_failure.to_owned(), |it| it.text);
         findings.push(Finding {
             is_mistake,
-            line: Some(error.line),
-            column: Some(error.column),
+            line,
+            column,
             format: format.map(|it| it.content_type().as_str().to_owned()),
-            ..Finding::warning(Finding::SYNTAX_ERROR, error.text)
+            ..Finding::warning(Finding::SYNTAX_ERROR, text)
         });
         Ok(findings)
     }

@@ -5,7 +5,7 @@ use crate::domain::config::masking::write_check::find_placeholder;
 
 /// The first line of a pointer, from Git LFS's specification.
 const LFS_VERSION: &[u8] = b"version https://git-lfs.github.com/spec/";
-/// The length of Git's conflict markers.
+/// The default length of Git's conflict markers. The attribute `conflict-marker-size` can raise it.
 const MARKER_BYTES: usize = 7;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +36,8 @@ impl Leftover {
         }
     }
 
-    /// Returns the first leftover and its line. A path is ordinary content unless it `has_format`.
+    /// Returns the first leftover and its line. A path or a single marker can be ordinary text, unless the
+    /// content `has_format`.
     pub(super) fn find(content: &[u8], has_format: bool) -> Option<(Self, usize)> {
         let content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
         if content.starts_with(LFS_VERSION) && lines(content).any(|it| it.starts_with(b"oid ")) {
@@ -46,7 +47,7 @@ impl Leftover {
         if has_format && content.starts_with(b"../") && is_word() {
             return Some((Self::LinkPath, 1));
         }
-        if let Some(line) = first_marker(content) {
+        if let Some(line) = first_marker(content, has_format) {
             return Some((Self::ConflictMarkers, line));
         }
         let before = content.get(..find_placeholder(content)?)?;
@@ -58,26 +59,45 @@ fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
     content.split(|byte| *byte == b'\n')
 }
 
-/// Returns the line of the first conflict marker. It takes two kinds of markers, because one alone
-/// can be a banner or the underline of a heading.
-fn first_marker(content: &[u8]) -> Option<usize> {
-    let kind = |line: &[u8]| {
-        let (marker, label) = line.trim_ascii_end().split_at_checked(MARKER_BYTES)?;
-        let has_valid_label = label.first().is_none_or(|it| *it == b' ');
-        match marker {
-            b"<<<<<<<" if has_valid_label => Some(0),
-            b"=======" if label.is_empty() => Some(1),
-            b">>>>>>>" if has_valid_label => Some(2),
-            _ => None,
+/// The kinds of conflict markers, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum MarkerKind {
+    Ours,
+    Separator,
+    Theirs,
+}
+
+/// Returns the kind and the length of the marker that a line is.
+fn marker(line: &[u8]) -> Option<(MarkerKind, usize)> {
+    let first = *line.first()?;
+    let length = line.iter().take_while(|it| **it == first).count();
+    let label = line.trim_ascii_end().get(length..).filter(|_| length >= MARKER_BYTES)?;
+    // A longer row without a label is a banner.
+    let is_labeled = label.starts_with(b" ") || label.is_empty() && length == MARKER_BYTES;
+    match first {
+        b'<' if is_labeled => Some((MarkerKind::Ours, length)),
+        b'=' if label.is_empty() => Some((MarkerKind::Separator, length)),
+        b'>' if is_labeled => Some((MarkerKind::Theirs, length)),
+        _ => None,
+    }
+}
+
+/// Returns the line of the first conflict marker. In plain text it takes two kinds of markers, because
+/// one alone can be a banner or the underline of a heading.
+fn first_marker(content: &[u8], has_format: bool) -> Option<usize> {
+    let markers = (1..).zip(lines(content)).filter_map(|(at, line)| Some((at, marker(line)?)));
+    let mut previous: Option<(usize, MarkerKind, usize)> = None;
+    for (line, (kind, length)) in markers {
+        if let Some((first, earlier, earlier_length)) = previous
+            && earlier < kind
+            && earlier_length == length
+        {
+            return Some(first);
         }
-    };
-    let markers = (1_usize..).zip(lines(content)).filter_map(|(at, line)| Some((at, kind(line)?)));
-    let mut previous: Option<(usize, u8)> = None;
-    for (line, kind) in markers {
-        match previous {
-            Some((first, earlier)) if earlier < kind => return Some(first),
-            _ => previous = Some((line, kind)),
+        if has_format && kind != MarkerKind::Separator && length == MARKER_BYTES {
+            return Some(line);
         }
+        previous = Some((line, kind, length));
     }
     None
 }
@@ -96,7 +116,8 @@ mod tests {
             ("b=1\n=======\nb=2\n>>>>>>> 1a2b3c (subject)\n", Some((ConflictMarkers, 2))),
             ("\u{feff}<<<<<<<\nb=1\n>>>>>>>\n", Some((ConflictMarkers, 1))),
             ("Welcome\n=======\nNotices\n=======\n", None),
-            (">>>>>>> started\n<<<<<<< stopped\n", None),
+            ("b=2\n>>>>>>> feature\n", Some((ConflictMarkers, 2))),
+            ("<<<<<<<<<< HEAD\nb=1\n==========\nb=2\n", Some((ConflictMarkers, 1))),
             ("<<<<<<<<<<\n==========\n>>>>>>>>>>\n", None),
             ("help: |\n  <<<<<<< HEAD\n  =======\n  >>>>>>> main\n", None),
             (pointer, Some((LfsPointer, 1))),
@@ -109,6 +130,8 @@ mod tests {
         ] {
             assert_eq!(Leftover::find(content.as_bytes(), true), expected, "{content:?}");
         }
-        assert_eq!(Leftover::find(b"../logs", false), None);
+        for text in ["../logs", ">>>>>>> started\n<<<<<<< stopped\n"] {
+            assert_eq!(Leftover::find(text.as_bytes(), false), None, "{text:?}");
+        }
     }
 }

@@ -173,6 +173,7 @@ async fn names_in_brackets_are_literal() {
     assert_eq!(cli.ok("config get a.yml --key routes[/orders]").await, "b\n");
     cli.fails("config get a.yml --key routes[/ORDERS]", "did you mean").await;
     cli.fails("config replace x w --yes", "2 different keys").await;
+    cli.fails("config replace x w --yes --dry-run", "2 different keys").await;
     cli.ok("config replace x w --key tenants[t1] --yes").await;
     assert_eq!(cli.ok("config get a.yml").await, text.replacen('x', "w", 1));
     cli.ok("config set a.yml tenants[T1]=z").await;

@@ -48,7 +48,8 @@ impl ReplaceArgs {
         let leftovers = plan::describe_leftovers(&found).filter(|_| !self.force);
         let is_rehearsal = self.dry_run || leftovers.is_some();
         let asks = Question::is_asked(self.yes, is_rehearsal);
-        self.check_key_names(&found, asks || is_rehearsal)?;
+        // A dry run with --yes stands for a run that nobody reviews.
+        self.check_key_names(&found, asks || leftovers.is_some() || self.dry_run && !self.yes)?;
         let Edits { changes, lines } = edits(ctx, namespace, &found.configs).await?;
         let mut open = OpenRollouts::default();
         if self.rollout.abort_rollouts {

@@ -244,7 +244,8 @@ impl Submission {
     /// Fails if the server would reject a step of the real command.
     fn check(&self, verdict: &Verdict) -> Result<()> {
         let Some(refusal) = verdict.refusals.first() else { return Ok(()) };
-        let error = anyhow::Error::from(refusal.error.clone());
+        let error =
+            anyhow::Error::from(rejection::with_name(&refusal.error, refusal.name.as_ref()));
         Err(if self.aborts() { error.context("no rollout was aborted") } else { error })
     }
 
@@ -297,6 +298,7 @@ impl Submission {
                     continue;
                 }
                 Err(error) => {
+                    let error = rejection::name_conflict(error, batch.changes());
                     rejection::explain(ctx, error, &self.flags, self.approval_advice(batches, None))
                 }
             };

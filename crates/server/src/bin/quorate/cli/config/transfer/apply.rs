@@ -201,8 +201,9 @@ impl ConfigUpload {
     fn check_count(&self, count: usize) -> Result<()> {
         ensure!(
             matches!(self.mode, ApplyMode::Import { .. }) || count <= MAX_CHANGES,
-            "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply one \
-             namespace at a time with --namespace, or use `quorate config import --overwrite`"
+            "cannot apply {count} changes atomically: the limit is {MAX_CHANGES}. Apply the \
+             directory of one namespace or group at a time, or use `quorate config import \
+             --overwrite`, which deletes nothing"
         );
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::terminal::output::print_error;
 
 /// The error for a plan with mistakes. Each names its configuration and the way to proceed.
 #[derive(Debug, thiserror::Error)]
-#[error("{}\nNothing was changed.", .0.join("\n"))]
+#[error("{}\nNothing was changed", .0.join("\n"))]
 pub(in crate::cli) struct Mistakes(Vec<String>);
 
 /// The findings of a plan, as the command reports them.
@@ -94,8 +94,7 @@ fn advice(name: &ResourceName, finding: &Finding) -> String {
         }
         Finding::DISPLAY_NAME => "To use the name as it is, pass --force".to_owned(),
         Finding::SYNTAX_ERROR => {
-            "The current version is valid. Correct the content, or pass --force to publish it"
-                .into()
+            "The current version parses. Correct the content, or pass --force to publish it".into()
         }
         _ => "To publish the content as it is, pass --force".to_owned(),
     }

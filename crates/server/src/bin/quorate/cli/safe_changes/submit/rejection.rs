@@ -2,6 +2,7 @@
 
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
+use crate::client::change_request::ConfigChange;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::ServerError;
 use crate::terminal::output::pluralize;
@@ -33,6 +34,20 @@ impl Refusal {
         let name = self.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
         format!("{name}{}", self.error.message)
     }
+}
+
+/// Adds the configuration's name to the message of a failed precondition, which has only a position.
+pub(super) fn with_name(error: &ServerError, name: Option<&ResourceName>) -> ServerError {
+    let is_unnamed = ["conflict", "already_exists", "not_found"].contains(&error.code.as_str());
+    let prefix = name.filter(|_| is_unnamed).map(|name| format!("{name}: ")).unwrap_or_default();
+    ServerError { message: prefix + &error.message, ..error.clone() }
+}
+
+/// Applies [`with_name`] to the error of a request with these changes.
+pub(super) fn name_conflict(error: anyhow::Error, changes: &[ConfigChange]) -> anyhow::Error {
+    let Some(rejection) = ServerError::of(&error) else { return error };
+    let change = rejection.change.and_then(|at| changes.get(at.checked_sub(1)?));
+    with_name(rejection, change.map(ConfigChange::name).as_ref()).into()
 }
 
 /// Like [`add_next_step`]. Returns other errors unchanged.

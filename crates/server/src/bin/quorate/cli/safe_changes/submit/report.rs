@@ -80,7 +80,7 @@ impl Verdict {
         }
         let mistakes = self.refusals.iter().filter(|it| it.is_mistake());
         let texts: Vec<_> = mistakes.map(Refusal::describe).collect();
-        bail!("{}\nNothing was changed.", texts.join("\n"))
+        bail!("{}\nNothing was changed", texts.join("\n"))
     }
 
     /// Fails with the first refusal, for a command whose output has no place for one.

@@ -116,7 +116,7 @@ test("gray release clients are marked, and not counted as recipients of a publis
   assert.doesNotMatch(await page.getByRole("row", { name: "10.4.0.2" }).innerText(), /Gray release/);
   await tab(page, "Content").click();
   await reviewEdit(page, "counted.txt", "for the others");
-  await dialog.getByText("1 listener will be notified (10.4.0.2)").waitFor();
+  await dialog.getByText("1 listener will be notified · 10.4.0.2").waitFor();
   await confirm(dialog, "Publish");
   await clients[1].has("for the others");
   await page.getByText("Published counted.txt to public. Listeners up to date: 1 of 1.").waitFor();

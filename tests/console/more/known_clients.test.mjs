@@ -84,7 +84,7 @@ test("the review asks only for the listeners, and leaves out those of a gray rel
   const { page, close } = await world.enter(configUrl("own.yaml"));
   const request = page.waitForRequest(LIST);
   const form = await reviewEdit(page, "own.yaml", "a: 2");
-  await form.getByText("1 listener will be notified (10.5.0.1)").waitFor();
+  await form.getByText("1 listener will be notified · 10.5.0.1").waitFor();
   assert.doesNotMatch((await request).url(), /all=/);
   await close();
 });

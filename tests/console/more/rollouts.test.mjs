@@ -111,7 +111,7 @@ async function startedStrategy(page, form) {
 
 test("a health path adds a probe gate to the standard steps, and the listeners stay visible", async () => {
   const { page, form, path, close } = await reviewStaged("plain");
-  await form.getByText("1 listener will be notified (127.0.0.1)").waitFor();
+  await form.getByText("1 listener will be notified · 127.0.0.1").waitFor();
   for (const invalid of ["health", ":0/health", ":65536/health", "/health?full"]) {
     await path.fill(invalid);
     await form.getByText("Enter /PATH or :PORT/PATH").waitFor();

@@ -29,7 +29,7 @@ export function Recipients({ listeners }: { listeners: Notified | undefined }): 
   return (
     <p class="recipients muted" title={names.join("\n")}>
       {t(total === 0 ? "notifiesNone" : total === 1 ? "notifiesOne" : "notifiesMany", { n: total })}
-      {total > 0 && shown.length > 0 && ` (${shown.join(", ")})`}
+      {total > 0 && shown.length > 0 && ` · ${shown.join(", ")}`}
       {silentNodes > 0 && ` · ${t("listenersIncomplete", { n: silentNodes })}`}
     </p>
   );

@@ -5,6 +5,7 @@ import { useRef, useState } from "preact/hooks";
 
 import { type ApiError, errorMessage, hasErrorCode, isBlockedWrite, isConflict, isNotFound } from "../../api/client.ts";
 import { type Change, listRevision } from "../../api/history.ts";
+import { getMaskedVersion } from "../../api/masking.ts";
 import { type Plan, type PlannedConfig, refusalError } from "../../api/plan.ts";
 import { storedDraft } from "../../api/reach.ts";
 import { planRollback, rollBack, type RollbackTarget } from "../../api/rollback.ts";
@@ -18,12 +19,13 @@ import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { configDraftKey } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
-import { formatList, t, translateCode } from "../../i18n.ts";
+import { formatList, t } from "../../i18n.ts";
 import { navigate, queryParam, updateQuery } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 import { trackDelivery } from "./delivery.ts";
 import { Findings, PlanFailure, ServerWarnings, viewRollout } from "./findings.tsx";
 import { TextDiffView } from "./masked_diff.tsx";
+import { MetadataDiff } from "./metadata_diff.tsx";
 import { EmergencyField, isValidNote, isValidReason, NoteField } from "./note_field.tsx";
 import { protectionOf } from "./protection.ts";
 import { requirementText } from "./publish_options.tsx";
@@ -56,24 +58,41 @@ const UNDOING = {
 
 export const undoLabel = (change: Change): string => t(EFFECTS[UNDOING[change.operation]].action);
 
-const undoDraft = (it: PlannedConfig) =>
-  storedDraft(it, it.action === "delete" || !it.historyId ? "absent" : `history:${it.historyId}`);
+const restoredVersion = ({ action, historyId }: PlannedConfig) =>
+  action === "delete" || !historyId ? "absent" : (`history:${historyId}` as const);
 
-/** The messages that name metadata fields, if their keys differ from the server's names. */
-const FIELD_LABELS: Record<string, string> = { type: "format", app: "application" };
+const undoDraft = (it: PlannedConfig) => storedDraft(it, restoredVersion(it));
+
+/** The server's names of the fields that `MetadataDiff` shows. */
+const SHOWN_FIELDS = new Set(["type", "description", "tags", "app"]);
+
+/** Shows the values of the metadata fields, which the plan only names. */
+function ChangedMetadata({ change }: { change: PlannedConfig }): JSX.Element {
+  const versions = ["current", restoredVersion(change)] as const;
+  const { data, isLoading } = useQuery(
+    (signal) => Promise.all(versions.map((it) => getMaskedVersion(change, it, signal))),
+    [change],
+  );
+  const others = change.changedMetadata.filter((it) => !SHOWN_FIELDS.has(it) || (!data && !isLoading));
+  return (
+    <>
+      <MetadataDiff before={data?.[0]} after={data?.[1]} />
+      {others.length > 0 && <p>{t("alsoChanges", { list: formatList(others) })}</p>}
+    </>
+  );
+}
 
 function Preview({ change, notice }: { change: PlannedConfig; notice: ComponentChildren }): JSX.Element {
   const { id, action, diff, changedMetadata, grayReleases } = change;
   const isDeleting = action === "delete";
-  const fields = changedMetadata.map((it) => translateCode(FIELD_LABELS[it] ?? it, it));
   const names = [t("currentVersion"), t(isDeleting ? "operation_deleted" : "versionToPublish")] as const;
   return (
     <>
       {isDeleting && <Alert tone="warn">{t("undoDeletes")}</Alert>}
       {notice}
+      {changedMetadata.length > 0 && <ChangedMetadata change={change} />}
       {diff && <TextDiffView id={id} type="text" names={names} diff={diff} />}
       {action === "unchanged" && <p class="muted">{t("plan_identical")}</p>}
-      {fields.length > 0 && <p>{t("alsoChanges", { list: formatList(fields) })}</p>}
       {grayReleases.length > 0 && <p>{t(isDeleting ? "deleteStopsGray" : "grayClientsUnaffected")}</p>}
     </>
   );

@@ -105,7 +105,7 @@ async fn replacement_is_one_change_that_its_printed_command_undoes() {
 #[tokio::test]
 async fn replacement_stops_only_if_the_old_value_would_stay() {
     let masked = MaskedCluster::start().await;
-    let kept = "long: Zx9marker10\ntwice: aZx9marker1 Zx9marker1b\n";
+    let kept = "long: Zx9marker10\ntwice: Zx9marker1a Zx9marker1b\n";
     masked.store("dev/k/a.yaml", &format!("db.password: Zx9marker1\n{kept}")).await;
     masked.store("dev/k/b.txt", "Zx9marker12").await;
     masked.store("dev/k/a.yaml&tag=t", kept).await;
@@ -115,6 +115,7 @@ async fn replacement_stops_only_if_the_old_value_would_stay() {
         ("url.yaml", "url: u:Zx9marker1@h", false),
         ("shell.yaml", "default: ${PASSWORD:-Zx9marker1}", false),
         ("twice.yaml", "urls: Zx9marker10,Zx9marker1", false),
+        ("option.yaml", "command: mysql -pZx9marker1", false),
         ("text.txt", "password=Zx9marker1", false),
         ("below.yaml", "db.url: u:Zx9marker1@h", true),
         ("broken.yaml", "db: [Zx9marker1", true),

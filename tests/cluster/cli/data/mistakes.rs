@@ -58,7 +58,7 @@ async fn content_that_never_parsed_applies_and_accepts_edits() {
     let (_cluster, cli) = start().await;
     for version in 1..=2 {
         cli.save("tree/public/G/app.yaml", &format!("name: @project.name@\nv: {version}\n"));
-        cli.save("tree/public/G/rules.json", &format!("// limits\n{{\"v\": {version},}}\n"));
+        cli.save("tree/public/G/rules.json", &format!("// limits\n{{\"v\": {version}}}\n"));
         cli.save("tree/public/G/banner.txt", &format!("Welcome\n=======\nv{version}\n"));
         let output = cli.run("apply -f ~/tree", "").await;
         Cli::check(&output, 0, "warning: invalid yaml in public/G/app.yaml: line 1");

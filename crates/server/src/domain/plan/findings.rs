@@ -13,7 +13,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::leftovers::Leftover;
-use super::syntax::SyntaxChange;
+use super::syntax::new_error;
 use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Caller};
 use crate::document::findings::ContentWarning;
@@ -184,39 +184,32 @@ impl<'a> Inspector<'a> {
         }
         let of_type = published.pitfall(key).map(|it| Finding::of_pitfall(it, it.to_string()));
         let mut findings = Vec::from_iter(of_type);
-        let error = match validation::inspect_in_queue(format, content.clone()).await? {
+        let mut error = match validation::inspect_in_queue(format, content.clone()).await? {
             Ok(warnings) => {
                 findings.extend(warnings.into_iter().map(Finding::from));
                 return Ok(findings);
             }
             Err(error) => error,
         };
-        let change = match stored.cloned().zip(format) {
-            Some((stored, format)) if may_read && !error.is_over_limit => {
+        let is_mistake = match stored.cloned().zip(format).filter(|_| !error.is_over_limit) {
+            Some((stored, format)) if may_read => {
                 let new = content.clone();
                 let bytes = stored.content_bytes() + new.len();
-                let compare =
-                    move || SyntaxChange::of(format, &stored.content(), &new, LARGE_MEMORY);
-                WORK_QUEUE.run(WorkClass::Draft, bytes, LARGE_MEMORY, compare).await?
+                let compare = move || new_error(format, &stored.content(), &new, LARGE_MEMORY);
+                let found = WORK_QUEUE.run(WorkClass::Draft, bytes, LARGE_MEMORY, compare).await?;
+                let is_new = found.is_some();
+                error = found.unwrap_or(error);
+                is_new
             }
-            Some(_) if !error.is_over_limit => SyntaxChange::Broken,
-            Some(_) | None => SyntaxChange::NotWorse,
+            Some(_) => true,
+            None => false,
         };
-        let is_mistake = change != SyntaxChange::NotWorse;
-        let error = match change {
-            SyntaxChange::BrokenLeniently(further) => further,
-            SyntaxChange::NotWorse | SyntaxChange::Broken => Some(error),
-        };
-        let lenient_failure =
-            "the content is malformed even if comments and trailing commas are allowed";
-        let (line, column) = error.as_ref().map(|it| (it.line, it.column)).unzip();
-        let text = error.map_or_else(|| lenient_failure.to_owned(), |it| it.text);
         findings.push(Finding {
             is_mistake,
-            line,
-            column,
+            line: Some(error.line),
+            column: Some(error.column),
             format: format.map(|it| it.content_type().as_str().to_owned()),
-            ..Finding::warning(Finding::SYNTAX_ERROR, text)
+            ..Finding::warning(Finding::SYNTAX_ERROR, error.text)
         });
         Ok(findings)
     }

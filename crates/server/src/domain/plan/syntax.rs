@@ -9,36 +9,25 @@ use crate::document::error::{SyntaxError, UnreadableContent};
 use crate::document::format::DocumentFormat;
 use crate::document::readers;
 
-/// The comparison of malformed content with the version that it replaces.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum SyntaxChange {
-    NotWorse,
-    /// The stored version is well-formed.
-    Broken,
-    /// The stored version parses leniently, but the new one does not. The strict error is about
-    /// something that both have. This one is the real one, if its position is known.
-    BrokenLeniently(Option<SyntaxError>),
-}
-
-impl SyntaxChange {
-    /// Runs the parser on the calling thread.
-    pub(super) fn of(format: DocumentFormat, stored: &[u8], new: &[u8], memory: usize) -> Self {
-        if readers::check(format, stored, memory).is_ok() {
-            return Self::Broken;
-        }
-        let stored = fill_placeholders(stored);
-        let new = fill_placeholders(new);
-        let Err(error) = readers::check(format, &new, memory) else { return Self::NotWorse };
-        if readers::check(format, &stored, memory).is_ok() {
-            return Self::BrokenLeniently(Some(error));
-        }
-        let read = |content| readers::bare_tree(Some(format), content).map(drop);
-        if read(&stored).is_ok() && read(&new) == Err(UnreadableContent::Malformed) {
-            Self::BrokenLeniently(None)
-        } else {
-            Self::NotWorse
-        }
+/// Returns the syntax error of `new`, unless it is one of those that `stored` gets away with. Runs the
+/// parser on the calling thread.
+pub(super) fn new_error(
+    format: DocumentFormat,
+    stored: &[u8],
+    new: &[u8],
+    memory: usize,
+) -> Option<SyntaxError> {
+    if readers::check(format, stored, memory).is_ok() {
+        return readers::check(format, new, memory).err();
     }
+    let stored = fill_placeholders(stored);
+    let new = fill_placeholders(new);
+    let error = readers::check(format, &new, memory).err()?;
+    // The reader of keys accepts comments in JSON.
+    let read = |content| readers::bare_tree(Some(format), content).map(drop);
+    let is_new = readers::check(format, &stored, memory).is_ok()
+        || read(&stored).is_ok() && read(&new) == Err(UnreadableContent::Malformed);
+    is_new.then_some(error)
 }
 
 /// Replaces each `@name@` with a number of the same length, which every format accepts as a value.
@@ -62,18 +51,19 @@ mod tests {
 
     #[test]
     fn lenient_content_is_broken_only_by_a_further_error() {
-        let compare = |format, stored: &str, new: &str| {
-            SyntaxChange::of(format, stored.as_bytes(), new.as_bytes(), SMALL_MEMORY)
-        };
-        assert_eq!(compare(Yaml, "a: 1", "a: @v@"), SyntaxChange::Broken);
         let template = "v: @project.version@\na: 1\n";
-        assert_eq!(compare(Yaml, template, "v: @v@\nn: @name@-a\n"), SyntaxChange::NotWorse);
-        let broken = compare(Yaml, template, "v: @project.version@\na: b: c\n");
-        assert!(matches!(broken, SyntaxChange::BrokenLeniently(Some(it)) if it.line == 2));
         let lenient = "{\"a\": 1, // c\n\"b\": 2}";
-        assert_eq!(compare(Json, lenient, "// c\n{\"v\": @v@,}"), SyntaxChange::NotWorse);
-        let truncated = compare(Json, lenient, "{\"a\": 1, // c\n\"b\": ");
-        assert_eq!(truncated, SyntaxChange::BrokenLeniently(None));
-        assert_eq!(compare(Yaml, "a: [1", "a: [2"), SyntaxChange::NotWorse);
+        for (format, stored, new, line) in [
+            (Yaml, "a: 1", "a: @v@", Some(1)),
+            (Yaml, template, "v: @v@\nn: @name@-a\n", None),
+            (Yaml, template, "v: @project.version@\na: b: c\n", Some(2)),
+            (Json, lenient, "// c\n{\"v\": @v@}", None),
+            (Json, lenient, "{\"a\": 1, // c\n\"b\": ", Some(2)),
+            (Json, "{\"a\": 1,}", "{\"a\": 2,}", None),
+            (Yaml, "a: [1", "a: [2", None),
+        ] {
+            let error = new_error(format, stored.as_bytes(), new.as_bytes(), SMALL_MEMORY);
+            assert_eq!(error.map(|it| it.line), line, "{new:?}");
+        }
     }
 }

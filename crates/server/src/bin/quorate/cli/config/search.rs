@@ -5,8 +5,8 @@ use quorate::api::native_types::search::{MatchList, SearchMatch, SearchText};
 
 use super::omissions;
 use crate::cli::args::data::parameter;
-use crate::cli::context::paging::RowList;
 use crate::cli::context::CommandContext;
+use crate::cli::context::paging::RowList;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{pluralize, print_error, row, table, truncation_note};

@@ -46,11 +46,6 @@ impl CommandContext {
         self.note_change(ReachRequest::Revisions(revisions.into_iter().collect()), waits).await;
     }
 
-    /// Prints the notes of a dry run.
-    pub(in crate::cli) async fn note_planned(&self, changes: &[ConfigChange]) {
-        self.note_reach(ReachRequest::Drafts(changes.iter().map(draft_of).collect())).await;
-    }
-
     /// Fetches and prints the notes, once per command.
     pub(in crate::cli) async fn note_reach(&self, request: ReachRequest) {
         if self.has_noted_reach.swap(true, Ordering::Relaxed) {

@@ -56,7 +56,6 @@ impl ReplaceArgs {
             let names: BTreeSet<_> = changes.iter().map(ConfigChange::name).collect();
             open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
         }
-        ctx.note_planned(&changes).await;
         let count = changes.len();
         let action = format!("change {}", pluralize(count, "configuration"));
         let submission = Submission {
@@ -65,6 +64,7 @@ impl ReplaceArgs {
             force: self.force,
             // A diff would show the values.
             counts_listeners: true,
+            notes_reach_first: true,
             open,
             question: asks.then(|| Question::yes_or_no(String::new(), action)),
             undo: UndoOutput::Result,

@@ -47,6 +47,8 @@ pub(in crate::cli) struct Submission {
     pub(in crate::cli) diffs: DiffScope,
     /// Whether the plan counts the listeners even without diffs.
     pub(in crate::cli) counts_listeners: bool,
+    /// Whether the notes on applications that are not reached precede the question and the write.
+    pub(in crate::cli) notes_reach_first: bool,
     /// The open rollouts' changes to the configurations whose content the command determines.
     pub(in crate::cli) open: OpenRollouts,
     pub(in crate::cli) question: Option<Question>,
@@ -153,6 +155,9 @@ pub(in crate::cli) async fn submit(
         let preview = format!("{}{}", question.preview, plan.preview());
         screen::write(std::io::stderr(), &preview).context("cannot show the plan")?;
         notes.print(&verdict.notes);
+        if submission.notes_reach_first {
+            note_reach(ctx, &plan.batches()).await;
+        }
         let action = plan.action().unwrap_or_else(|| question.action.clone());
         question.ask(&verdict.aborted, has_changes.then_some(action))?;
         plan.refresh(ctx).await?;
@@ -164,6 +169,9 @@ pub(in crate::cli) async fn submit(
             again.expected = verdict.expected;
             verdict = again;
         }
+    }
+    if submission.notes_reach_first {
+        note_reach(ctx, &plan.batches()).await;
     }
     if !verdict.aborted.is_empty() {
         notes.print(&verdict.notes);
@@ -180,6 +188,12 @@ pub(in crate::cli) async fn submit(
     }
     let Submission { flags, undo, .. } = &submission;
     report::conclude(ctx, &batches, accepted, flags, *undo, plan.preamble()).await
+}
+
+/// Prints the notes on the applications that the batches do not reach, unless that has been done.
+async fn note_reach(ctx: &CommandContext, batches: &[PlannedBatch<'_>]) {
+    let drafts = batches.iter().flat_map(PlannedBatch::drafts).collect();
+    ctx.note_reach(ReachRequest::Drafts(drafts)).await;
 }
 
 impl Submission {
@@ -274,8 +288,7 @@ impl Submission {
             let refusal = verdict.refusals.into_iter().next();
             return refusal.map_or(Ok(Submitted::Unchanged), |it| Err(it.error.into()));
         }
-        let drafts = batches.iter().flat_map(PlannedBatch::drafts).collect();
-        ctx.note_reach(ReachRequest::Drafts(drafts)).await;
+        note_reach(ctx, batches).await;
         Ok(Submitted::Rehearsed(verdict))
     }
 

@@ -230,9 +230,13 @@ impl ParsedRollback {
         caller.authorize_all::<Write, _>(hidden.collect()).map_err(Denied::redacted)?;
         let subject = self.subject();
         if outside.is_empty() {
+            let listed = all.iter().find(|entry| caller.can_list_masked(&entry.key));
+            let name = listed.map(|entry| entry.key.parts().join("/"));
+            let example = name.map(|it| format!(", such as one of {it}"));
             let text = format!(
-                "{subject} changed only gray releases, which cannot be rolled back. Use `quorate \
-                 config gray start` or `stop`"
+                "{subject} changed only gray releases{}, which cannot be rolled back. Start or stop \
+                 the release instead",
+                example.unwrap_or_default()
             );
             return Err(nothing_selected("gray_release", &text));
         }

@@ -331,7 +331,7 @@ impl ApiClient {
         let mut headers = headers.to_vec();
         headers.push(("content-type", content_type));
         headers.extend(authorization.as_deref().map(|value| ("authorization", value)));
-        let timeout = NodeTimeouts::of(&self.endpoints).request;
+        let timeout = NodeTimeouts::of(&self.endpoints).for_request(outgoing);
         let request =
             HttpRequest { method: method.clone(), url, headers, body: body.clone(), timeout };
         let response = self.client.send(request).await?;

@@ -24,6 +24,9 @@ const READS_WITH_BODY: [&str; 6] = [
     "/quorate/v1/search",
 ];
 
+/// Half the rate at which an unoptimized build plans changes to YAML files.
+const PLAN_BYTES_PER_SECOND: usize = 32 << 10;
+
 /// The timeouts for one node.
 pub(super) struct NodeTimeouts {
     pub(super) connect: Duration,
@@ -41,6 +44,16 @@ impl NodeTimeouts {
 
     pub(super) const fn of(endpoints: &ServerEndpoints) -> Self {
         if endpoints.nodes.len() > 1 { Self::FAILOVER } else { Self::SINGLE_NODE }
+    }
+
+    /// Returns the timeout for a request. A plan parses every file, which another node would not do
+    /// any faster, so its timeout grows with its size.
+    pub(super) fn for_request(&self, outgoing: &OutgoingRequest<'_>) -> Duration {
+        if !is_plan(outgoing.path) {
+            return self.request;
+        }
+        let seconds = outgoing.body.len() / PLAN_BYTES_PER_SECOND;
+        Self::SINGLE_NODE.request + Duration::from_secs(seconds as u64)
     }
 }
 
@@ -211,6 +224,23 @@ impl ApiClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_plan_gets_more_time_for_its_size() {
+        let seconds = |path| {
+            let body = vec![b' '; 1 << 20].into();
+            let outgoing = OutgoingRequest {
+                method: Method::POST,
+                path,
+                content_type: "",
+                body,
+                headers: &[],
+            };
+            NodeTimeouts::FAILOVER.for_request(&outgoing).as_secs()
+        };
+        assert_eq!(seconds("/quorate/v1/changes?plan=true"), 92);
+        assert_eq!(seconds("/quorate/v1/changes"), 10);
+    }
 
     #[test]
     fn outage_message_omits_only_address_advice() {

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::net::SocketAddr;
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
@@ -89,7 +90,12 @@ async fn connection_limit_reserves_descriptors_for_log() {
     // A node at its connection limit must stay healthy, because a supervisor's restart would only
     // move its clients to the next node.
     let http = node.client().address().to_string();
+    let open = Mutex::new(open);
     wait_until("health", READY_TIMEOUT, async || {
+        // A peer can take the slot of a replaced connection. The node then has room for clients again
+        // when that peer times out, so they must keep arriving.
+        let more = connect(node.client().address(), 2).await;
+        open.lock().extend(more);
         let health = quorate(&["health", "--http", &http]).await;
         (health.success && health.stderr.contains("connection limit reached: all")).then_some(())
     })

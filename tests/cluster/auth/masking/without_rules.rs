@@ -58,7 +58,7 @@ enum Output {
 /// The commands that print content. The config `$G/$ID` has the versions 1 and 2 and a gray release in
 /// the namespace `one`, and version 3 in `two`. `$ID` is also a file with version 4. `$FLAG` is empty
 /// or `--reveal`. The last commands write.
-const COMMANDS: [(&str, Output); 23] = [
+const COMMANDS: [(&str, Output); 22] = [
     ("quorate config view $G/$ID $FLAG", Output::Content),
     ("quorate config view $G/$ID --json $FLAG", Output::Content),
     ("quorate config search $WORD -g $G $FLAG", Output::Content),
@@ -82,11 +82,6 @@ const COMMANDS: [(&str, Output); 23] = [
         Output::DiffByKey,
     ),
     (
-        "echo n | EDITOR=\"cp $ID\" script -qec \"quorate config edit $G/$ID $FLAG\" /dev/null |
-         tr -d '\\r'",
-        Output::Diff,
-    ),
-    (
         "quorate config publish two/$G/$ID -f $ID.3 >&2
          quorate apply -f $ID -n two -g $G $FLAG",
         Output::Diff,
@@ -106,6 +101,13 @@ const COMMANDS: [(&str, Output); 23] = [
         Output::Diff,
     ),
 ];
+
+/// Like [`COMMANDS`], for those that print only on a terminal.
+const TERMINAL_COMMANDS: [(&str, Output); 1] = [(
+    "echo n | EDITOR=\"cp $ID\" script -qec \"quorate config edit $G/$ID $FLAG\" /dev/null |
+         tr -d '\\r'",
+    Output::Diff,
+)];
 
 impl Sample {
     fn version(&self, number: u8) -> String {
@@ -180,18 +182,36 @@ impl Stage {
     }
 }
 
-fn commands_for(sample: &Sample) -> impl Iterator<Item = (&'static str, Output)> {
+type Commands = &'static [(&'static str, Output)];
+
+fn commands_for(all: Commands, sample: &Sample) -> impl Iterator<Item = (&'static str, Output)> {
     let needs_keys = |it: Output| matches!(it, Output::DiffByKey | Output::Values);
     let has_keys = sample.has_keys;
-    COMMANDS.into_iter().filter(move |(_, output)| has_keys || !needs_keys(*output))
+    all.iter().copied().filter(move |(_, output)| has_keys || !needs_keys(*output))
 }
 
 #[tokio::test]
 async fn commands_print_secrets_only_with_reveal() {
+    check_with_secrets(&COMMANDS).await;
+}
+
+#[tokio::test]
+async fn commands_print_content_without_secrets_as_text() {
+    check_without_secrets(&COMMANDS).await;
+}
+
+#[tokio::test]
+#[ignore = "system: needs script for a terminal"]
+async fn confirmations_mask_only_content_with_secrets() {
+    check_with_secrets(&TERMINAL_COMMANDS).await;
+    check_without_secrets(&TERMINAL_COMMANDS).await;
+}
+
+async fn check_with_secrets(all: Commands) {
     let stage = Stage::start(&WITH_SECRET).await;
     let mut failures = Vec::new();
     for sample in &WITH_SECRET {
-        for (line, output) in commands_for(sample) {
+        for (line, output) in commands_for(all, sample) {
             let (stdout, stderr) = stage.run_for(sample, line, "").await;
             let is_diff = matches!(output, Output::Diff | Output::DiffByKey);
             let is_shown =
@@ -202,7 +222,7 @@ async fn commands_print_secrets_only_with_reveal() {
         }
     }
     let sample = &WITH_SECRET[0];
-    for (line, _) in commands_for(sample) {
+    for (line, _) in commands_for(all, sample) {
         let (stdout, stderr) = stage.run_for(sample, line, "--reveal").await;
         if !stdout.contains(MARKER) {
             failures.push(format!("--reveal: {line}\n{stdout}{stderr}"));
@@ -211,13 +231,12 @@ async fn commands_print_secrets_only_with_reveal() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-#[tokio::test]
-async fn commands_print_content_without_secrets_as_text() {
+async fn check_without_secrets(all: Commands) {
     let stage = Stage::start(&WITHOUT_SECRET).await;
     let mut failures = Vec::new();
     for sample in &WITHOUT_SECRET {
         // A promotion treats every key with the name of a secret as one.
-        for (line, output) in commands_for(sample).filter(|(_, it)| *it != Output::DiffByKey) {
+        for (line, output) in commands_for(all, sample).filter(|(_, it)| *it != Output::DiffByKey) {
             let (stdout, stderr) = stage.run_for(sample, line, "").await;
             let expected = if output == Output::Diff { sample.in_diff } else { "size" };
             if !stdout.contains(expected) || stdout.contains(PLACEHOLDER) {

@@ -29,7 +29,7 @@ type JsonOf<Message> = Message extends { content: { "application/json": infer Bo
 export type JsonRoute<M extends Method> = Route<M, Responds<"application/json">>;
 export type DownloadRoute = Route<"GET", Responds<"application/octet-stream">>;
 export type UploadRoute = JsonRoute<"POST"> &
-  Route<"POST", { requestBody: { content: { "application/zip": unknown } } }>;
+  Route<"POST", { requestBody: { content: { "application/octet-stream": unknown } } }>;
 /** The routes that a link can open, because they require no parameters. */
 export type LinkRoute = Route<"GET", { parameters: { path?: never } }> &
   Exclude<keyof paths, Route<"GET", { parameters: { query: object } }>>;

@@ -125,7 +125,7 @@ impl OperationSpec {
     pub(crate) fn archive_body(self) -> Self {
         let schema: SchemaSource =
             |_| schemars::json_schema!({"type": "string", "format": "binary"});
-        Self { request: Some(BodySpec { media_type: "application/zip", schema }), ..self }
+        Self { request: Some(BodySpec { media_type: "application/octet-stream", schema }), ..self }
     }
 
     pub(crate) fn optional_body<T: JsonSchema>(self) -> Self {

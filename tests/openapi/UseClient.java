@@ -37,11 +37,12 @@ public class UseClient {
   static void change(ApiClient client, String dataId) throws ApiException {
     String content = "owner=<" + dataId + ">";
     ChangesApi changes = new ChangesApi(client);
-    Done done = changes.applyChanges(new Changes().addChangesItem(publish(dataId, content)), null);
+    Done done = changes.applyChanges(
+        new Changes().addChangesItem(publish(dataId, content)), null, null, null, null, null, null);
     changes.getChangeReach(new ReachRequest().addRevisionsItem(done.getRevision()), null, null);
 
     Matches found = new ConfigsApi(client).searchConfigsByBody(
-        new SearchText().text(content), null, null, null, null, null, null, done.getRevision(), null);
+        new SearchText().text(content), null, null, null, null, null, null, null, done.getRevision(), null);
     check(found.getMatches().size() == 1 && found.getMatches().get(0).getDataId().equals(dataId), found);
 
     StrategyRequest strategy = new StrategyRequest().steps(Arrays.asList(
@@ -52,7 +53,7 @@ public class UseClient {
         .addChangesItem(publish(dataId, "owner=none"))
         .strategy(new RolloutRequestStrategy(strategy));
     RolloutsApi rollouts = new RolloutsApi(client);
-    Rollout rollout = rollouts.getRollout(rollouts.createRollout(request, null).getId(), true, null);
+    Rollout rollout = rollouts.getRollout(rollouts.createRollout(request, null).getId(), true, null, null);
     check(rollout.getStrategy().getSteps().get(1).getCount() == 1, rollout);
   }
 

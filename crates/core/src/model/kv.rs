@@ -49,6 +49,8 @@ pub enum Table {
     Event = 14,
     /// Cluster operations: the backup status, the active encryption key ID and the event floor.
     Operations = 15,
+    /// The digests of what `quorate apply` last wrote to each config. Written from feature level 12.
+    Applied = 16,
 }
 
 /// Name of the [`Table::Access`] entry that stores the auth mode.
@@ -74,6 +76,7 @@ impl Table {
             13 => Self::Integration,
             14 => Self::Event,
             15 => Self::Operations,
+            16 => Self::Applied,
             _ => return Err(RecordError::UnknownKind),
         })
     }
@@ -93,7 +96,8 @@ impl Table {
             | Self::RolloutContent
             | Self::Integration
             | Self::Event
-            | Self::Operations => false,
+            | Self::Operations
+            | Self::Applied => false,
         }
     }
 }
@@ -150,7 +154,8 @@ impl KvKey {
             | Table::RolloutContent
             | Table::Integration
             | Table::Event
-            | Table::Operations => None,
+            | Table::Operations
+            | Table::Applied => None,
         }
     }
 

@@ -60,7 +60,7 @@ fn kv_size(key: &KvKey, value: &[u8]) -> u64 {
 fn kv_tenant(key: &KvKey, value: &Bytes) -> Tenant {
     let user = |name: &[u8]| Tenant::user(&String::from_utf8_lossy(name));
     let tenant = match key.table {
-        Table::Service | Table::Instance | Table::Overlay => {
+        Table::Service | Table::Instance | Table::Overlay | Table::Applied => {
             key.name.split(SEPARATOR).next().map(Tenant::namespace)
         }
         Table::Lock => Some(user(kv::split_lock_value(value).1)),
@@ -102,7 +102,9 @@ enum QuotaRule {
 
 const fn quota_rule(table: Table) -> QuotaRule {
     match table {
-        Table::Service | Table::Instance | Table::RolloutContent => QuotaRule::Limited,
+        Table::Service | Table::Instance | Table::RolloutContent | Table::Applied => {
+            QuotaRule::Limited
+        }
         Table::Lock => QuotaRule::Allowance(0),
         Table::User | Table::Role | Table::Token => QuotaRule::Allowance(1),
         Table::Overlay | Table::Switches | Table::Integration => QuotaRule::Allowance(2),
@@ -326,8 +328,14 @@ impl GrowthEstimate<'_> {
             };
             // A new entry is never a status change, because its overhead alone is larger.
             if !is_exempt && !(before..=before + STATUS_CHANGE_BYTES).contains(&after) {
-                let is_rollout = key.table == Table::RolloutContent;
-                let kind = if is_rollout { GrowthKind::Repair } else { GrowthKind::Addition };
+                let kind = if key.table == Table::RolloutContent {
+                    GrowthKind::Repair
+                } else if key.table == Table::Applied {
+                    // The first record of an existing config must not block its correction.
+                    GrowthKind::Correction
+                } else {
+                    GrowthKind::Addition
+                };
                 self.record(kv_tenant(key, value), kind, before, after);
             }
         }

@@ -8,6 +8,7 @@ mod base;
 mod content;
 mod directory;
 mod export;
+mod export_notes;
 mod file_names;
 mod import_formats;
 pub(super) mod input;

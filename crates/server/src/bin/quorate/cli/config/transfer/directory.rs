@@ -13,7 +13,7 @@ use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
 use quorate::codec::shell;
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use super::file_names::{is_git_file, is_hidden, is_project_file};
+use super::file_names::{NOTES_DIRECTORY, is_hidden, is_project_file, is_tool_file};
 use super::input::{InputConfig, Layout, TransferInput, too_large};
 use super::unmanaged::{TreeLevel, UnmanagedConfigs};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
@@ -223,7 +223,8 @@ impl Folder<'_> {
             MAX_UNPACKED_BYTES >> 20
         );
         let mut files = files?;
-        files.retain(|file| !file.name.split('/').rev().skip(1).any(|part| part == ".git"));
+        let is_tool_directory = |part: &str| part == ".git" || part == NOTES_DIRECTORY;
+        files.retain(|file| !file.name.split('/').rev().skip(1).any(is_tool_directory));
         let listing = FolderListing::unpacked(&files, "");
         let is_export = listing.has_export_metadata()
             || listing.groups().next().is_some()
@@ -266,7 +267,7 @@ impl Folder<'_> {
                     if name.split('/').any(is_hidden)
                         || is_project_file(name) && !name.contains('/') =>
                 {
-                    input.ignored.extend((!is_git_file(name)).then(|| name.clone()));
+                    input.ignored.extend((!is_tool_file(name)).then(|| name.clone()));
                 }
                 Unrecognized::Name(name) | Unrecognized::NotInMetadata(name)
                     if !name.contains('/') =>
@@ -316,7 +317,7 @@ impl Folder<'_> {
         }
         input
             .ignored
-            .extend(listing.hidden.iter().map(FolderEntry::source).filter(|it| !is_git_file(it)));
+            .extend(listing.hidden.iter().map(FolderEntry::source).filter(|it| !is_tool_file(it)));
         for key in metadata.keys() {
             let is_other_namespace = self.namespace.zip(key.split_once('/')).is_some_and(
                 |(selected, (namespace, _))| input.layout == Layout::Tree && namespace != selected,

@@ -5,14 +5,18 @@ use quorate::codec::archive;
 use crate::client::config_metadata::METADATA_FILE;
 use crate::client::resource_name::ResourceName;
 
+/// The directory at the root of a tree in which an export notes what it wrote.
+pub(super) const NOTES_DIRECTORY: &str = ".quorate";
+
 /// Returns whether a name is that of a hidden file, an editor's backup or an operating system's file.
 pub(super) fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || name.ends_with('~') || archive::is_system_name(name)
 }
 
-/// Returns whether a path belongs to Git. Listing it as ignored would add noise to every run.
-pub(super) fn is_git_file(path: &str) -> bool {
-    path.split('/').any(|part| part.starts_with(".git"))
+/// Returns whether a path belongs to Git or to an export's notes. Listing it as ignored would add noise
+/// to every run.
+pub(super) fn is_tool_file(path: &str) -> bool {
+    path.split('/').any(|part| part.starts_with(".git") || part == NOTES_DIRECTORY)
 }
 
 /// Returns whether a file name is that of documentation or of a common repository file.

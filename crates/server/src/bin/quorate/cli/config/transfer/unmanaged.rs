@@ -101,7 +101,7 @@ impl UnmanagedConfigs {
 
 /// Returns the absolute path with and without its symbolic links resolved, because a link can lead
 /// into a tree or out of it.
-fn spellings(path: &Path) -> BTreeSet<PathBuf> {
+pub(super) fn spellings(path: &Path) -> BTreeSet<PathBuf> {
     let is_plain = |path: &PathBuf| path.components().all(|it| it != Component::ParentDir);
     let written = std::path::absolute(path).ok().filter(is_plain);
     written.into_iter().chain(fs::canonicalize(path).ok()).collect()

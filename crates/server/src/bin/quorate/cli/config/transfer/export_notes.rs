@@ -1,0 +1,84 @@
+//! The notes in `.quorate/` of a tree: the version of each configuration that an export last wrote.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use serde::{Deserialize, Serialize};
+
+use super::file_names::NOTES_DIRECTORY;
+use super::unmanaged::spellings;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::output::print_error;
+
+const NOTES_FILE: &str = "exports.json";
+
+/// The version of a configuration that an export wrote.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ExportedVersion {
+    pub(super) revision: u64,
+    pub(super) md5: String,
+}
+
+/// The exported versions, by `NAMESPACE/GROUP/DATA-ID`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ExportNotes {
+    configs: BTreeMap<String, ExportedVersion>,
+}
+
+impl ExportNotes {
+    /// Reads the notes about the files in a directory, which is a tree, or the directory of a
+    /// namespace or a group in one.
+    ///
+    /// # Errors
+    /// The file system fails.
+    pub(super) fn read(input_directory: &Path) -> Result<Self> {
+        let mut notes = Self::default();
+        let mut trees = BTreeMap::new();
+        for path in spellings(input_directory) {
+            for root in path.ancestors().take(3) {
+                let below = path.strip_prefix(root).unwrap_or(&path).iter();
+                let prefix: String = below.map(|it| format!("{}/", it.display())).collect();
+                trees.insert(fs::canonicalize(root).unwrap_or_else(|_| root.to_owned()), prefix);
+            }
+        }
+        // The innermost tree comes last, and so decides.
+        for (root, prefix) in trees {
+            let configs = Self::of_tree(&root)?.configs.into_iter();
+            notes.configs.extend(configs.filter(|(name, _)| name.starts_with(&prefix)));
+        }
+        Ok(notes)
+    }
+
+    /// Reads the notes at the root of a tree. Without usable notes, nothing counts as exported, which
+    /// only makes `apply` and the next export more careful.
+    pub(super) fn of_tree(root: &Path) -> Result<Self> {
+        let path = root.join(NOTES_DIRECTORY).join(NOTES_FILE);
+        let problem = match fs::read(&path) {
+            Ok(bytes) => match serde_json::from_slice(&bytes) {
+                Ok(notes) => return Ok(notes),
+                Err(error) => error.to_string(),
+            },
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                return Ok(Self::default());
+            }
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => error.to_string(),
+            Err(error) => {
+                return Err(error).with_context(|| format!("cannot read {}", path.display()));
+            }
+        };
+        print_error(&format!("warning: ignoring the export's notes {}: {problem}", path.display()));
+        Ok(Self::default())
+    }
+
+    /// Returns whether an export wrote exactly this version of the server's configuration.
+    pub(super) fn vouches_for(&self, name: &ResourceName, revision: u64, md5: &str) -> bool {
+        self.configs
+            .get(&name.to_string())
+            .is_some_and(|it| it.revision == revision && it.md5 == md5)
+    }
+}

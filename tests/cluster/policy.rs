@@ -3,6 +3,7 @@
 
 mod advice;
 mod applicable;
+mod applied_records;
 mod approvals;
 mod caller;
 mod freeze_end;

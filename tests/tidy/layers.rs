@@ -26,6 +26,7 @@ const LAYERS: &[&[&str]] = &[
     &["domain::discovery"],
     &["domain::config"],
     &["domain::rollout"],
+    &["domain::applied_records"],
     &["domain::plan"],
     &["domain::ai"],
     &["domain::access"],

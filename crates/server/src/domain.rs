@@ -3,11 +3,12 @@
 //!
 //! Each module is a layer. From bottom to top, they are [`operation`], [`events`], [`policy`],
 //! [`integrations`], [`namespace`], [`lock`], [`service_records`], [`clients`], [`discovery`],
-//! [`config`], [`rollout`], [`plan`], [`ai`], [`access`], [`cluster`] and [`reports`]. The table in
-//! `docs/architecture.md` says what belongs in each.
+//! [`config`], [`rollout`], [`applied_records`], [`plan`], [`ai`], [`access`], [`cluster`] and
+//! [`reports`]. The table in `docs/architecture.md` says what belongs in each.
 
 pub mod access;
 pub mod ai;
+pub(crate) mod applied_records;
 pub mod clients;
 pub mod cluster;
 pub mod config;

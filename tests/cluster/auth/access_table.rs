@@ -29,6 +29,7 @@ macro_rules! subjects {
 subjects!(
     accounts,
     ai_registry,
+    applied_records,
     cluster,
     config_reads,
     config_views,

@@ -6,6 +6,7 @@
 //! A page of a list is generic over its row, so that the CLI can also keep each row's original JSON.
 
 pub mod access;
+pub mod applied;
 pub mod backup;
 pub mod batch_read;
 pub mod cluster;

@@ -2,7 +2,7 @@
 //!
 //! - [`request`], [`propose`]: a publish, and the one path by which writes pass the policy.
 //! - [`atomic_changes`], [`bulk`], [`dry_run`], [`write_report`], [`omissions`]: several writes,
-//!   and their reports.
+//!   and their reports. [`applied`]: the records that `quorate apply` commits with them.
 //! - [`field_limits`], [`capacity`], [`content_check`], [`validation`]: the checks of a write.
 //!   [`registry_check`], [`registry_gaps`], [`dubbo`]: those for the configs that programs maintain.
 //! - [`client_read`], [`long_poll`], [`poll_switches`]: the reads of clients. [`batch_read`]: those of
@@ -14,6 +14,7 @@
 //! - [`freezes`]: edits the freezes in a namespace's policy.
 //! - [`large_content`]: content that a gRPC client may be unable to receive.
 
+pub mod applied;
 pub mod atomic_changes;
 pub(crate) mod batch_read;
 pub(crate) mod bulk;

@@ -467,6 +467,13 @@ impl Caller {
         self.can(key, Action::Write)
     }
 
+    /// Returns whether the caller has `r` and `w` on a key, even if a direct write of it needs `a`.
+    pub(crate) fn has_read_and_write(&self, key: &impl Resource) -> bool {
+        let has_write = |it: &PermissionSet| it.allows(Action::Write, key.resource_path());
+        self.can(key, Action::Read)
+            && (self.can_write(key) || self.permissions().is_some_and(has_write))
+    }
+
     /// Returns whether the caller has any permission in a namespace.
     pub(crate) fn can_access_namespace(&self, namespace: &str) -> bool {
         self.permissions().is_none_or(|permissions| permissions.has_any_in(namespace))

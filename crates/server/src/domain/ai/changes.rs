@@ -210,6 +210,7 @@ fn approval_request(
         items: Allowed::unchecked(items),
         registry_name: Some(write.name.name().to_owned()),
         expected,
+        applied: Vec::new(),
         strategy: StrategyChoice::Unspecified,
         not_before: None,
         not_after: None,

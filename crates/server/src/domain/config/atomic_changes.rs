@@ -4,6 +4,7 @@ use quorate_core::command::{ChangeItem, Command, ExpectedRevision, Publish, Repl
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::applied::{self, AppliedWrite};
 use super::listeners::{AwaitedListeners, DeliveryReport, Wait};
 use super::propose::{propose_or_bypass, rehearse};
 use super::validation::PublishedType;
@@ -23,6 +24,8 @@ pub const MAX_PARTS: usize = 1000;
 pub(crate) struct ChangeOptions {
     /// The revisions that configs must have.
     pub(crate) expected: Vec<ExpectedRevision>,
+    /// The records of `quorate apply` that are committed with the change.
+    pub(crate) applied: Vec<AppliedWrite>,
     /// The bypass of the namespaces' policies. Validation still applies.
     pub(crate) emergency: Option<Emergency>,
     /// Whether a change to a policy may end a freeze.
@@ -41,9 +44,10 @@ pub(crate) struct ChangeOptions {
 pub(crate) async fn change_with(
     node: &Node,
     items: Allowed<Write, Vec<ChangeItem>>,
-    ChangeOptions { expected, emergency, ends_freeze, is_recovery, mode }: ChangeOptions,
+    ChangeOptions { expected, applied, emergency, ends_freeze, is_recovery, mode }: ChangeOptions,
     deadline: Instant,
 ) -> Result<Reply, OperationError> {
+    applied::require_level(node, applied.len(), deadline).await?;
     if mode == WriteMode::DryRun {
         // A proposal would be applied after every acknowledged write.
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
@@ -66,10 +70,11 @@ pub(crate) async fn change_with(
     }
     let deadline = deadline + started.elapsed();
     let subject = Subject::Changes(items.len());
-    let command = if expected.is_empty() {
+    let command = if expected.is_empty() && applied.is_empty() {
         Command::Changes(items)
     } else {
-        let transaction = Transaction { expected, changes: items, ..Transaction::default() };
+        let kv = applied.iter().map(AppliedWrite::to_kv).collect();
+        let transaction = Transaction { expected, changes: items, kv, ..Transaction::default() };
         Command::Transaction(Box::new(transaction))
     };
     let exceptions = PolicyOverride { emergency: emergency.as_ref(), ends_freeze, is_recovery };

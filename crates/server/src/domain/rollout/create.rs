@@ -23,6 +23,7 @@ use crate::auth::authorization::reviewer::{Person, ReviewError};
 use crate::auth::{Allowed, Caller, Write};
 use crate::codec::date::iso8601;
 use crate::codec::excerpt::excerpt;
+use crate::domain::config::applied::{self, AppliedWrite};
 use crate::domain::config::{atomic_changes, resolve_type};
 use crate::domain::events::ring;
 use crate::domain::integrations::endpoint::find_for_namespace;
@@ -69,6 +70,8 @@ pub(crate) struct NewRollout {
     pub(crate) registry_name: Option<String>,
     /// The revisions that configs must have now.
     pub(crate) expected: Vec<ExpectedRevision>,
+    /// As in [`Rollout`].
+    pub(crate) applied: Vec<AppliedWrite>,
     pub(crate) strategy: StrategyChoice,
     pub(crate) not_before: Option<u64>,
     pub(crate) not_after: Option<u64>,
@@ -116,6 +119,7 @@ pub(super) async fn create_ending(
     periods: &[FreezePeriod],
     deadline: Instant,
 ) -> Result<Created, RolloutError> {
+    applied::require_level(node, request.applied.len(), deadline).await?;
     // The base revisions must include every write that was acknowledged before this request.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
     let started = Instant::now();
@@ -201,6 +205,7 @@ fn draft(
         request_id: request.request_id.clone(),
         digest: digest(items),
         registry_name: request.registry_name.clone(),
+        applied: request.applied.clone(),
         created: date,
         updated: date,
         changes: items.iter().map(|item| plan_change(state, item)).collect(),

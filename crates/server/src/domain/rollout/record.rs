@@ -12,6 +12,7 @@ use super::gates::report::GateResult;
 use super::progress::RolloutProgress;
 use crate::auth::authorization::reviewer::Person;
 use crate::auth::{Action, AiName, Caller};
+use crate::domain::config::applied::AppliedWrite;
 use crate::domain::policy::ended_periods::FreezePeriod;
 use crate::domain::policy::strategy::Strategy;
 use crate::domain::policy::strategy::step::cohort_rule;
@@ -64,6 +65,9 @@ pub(crate) struct Rollout {
     /// The periods of weekly freezes that end when the policy is published.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) ended_periods: Vec<FreezePeriod>,
+    /// The records of `quorate apply` that the completion writes. Empty once the rollout has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) applied: Vec<AppliedWrite>,
     /// The addresses that `count` and `percent` steps have selected by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) selected: Vec<String>,

@@ -194,6 +194,7 @@ fn new_rollout(
         items: caller.authorize_all(changes).map_err(RolloutError::Denied)?,
         registry_name: None,
         expected,
+        applied: Vec::new(),
         strategy: StrategyChoice::Unspecified,
         not_before: None,
         not_after: last_end.filter(|_| ended.removed.is_empty()),

@@ -16,6 +16,7 @@ use super::record::{
 use super::selection::StepSelection;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::{access, unstaged};
+use crate::domain::config::applied::AppliedWrite;
 use crate::domain::events::ring::{self, NewEvent};
 use crate::domain::operation::kv;
 use crate::domain::policy::{ended_periods, freeze_end};
@@ -255,6 +256,7 @@ impl<'a> RolloutUpdate<'a> {
             Transition::End(_) => {
                 self.after.ended = Some(date);
                 self.after.selected = Vec::new();
+                self.after.applied = Vec::new();
                 self.record_transition(state, state, message);
             }
         }
@@ -306,6 +308,9 @@ impl<'a> RolloutUpdate<'a> {
             self.settle_approvals(state);
         }
         transaction.kv = self.record_writes();
+        if publishes && self.after.progress.state == RolloutState::Completed {
+            transaction.kv.extend(self.before.rollout.applied.iter().map(AppliedWrite::to_kv));
+        }
         if publishes {
             let Rollout { namespace, ended_periods: periods, updated, .. } = &self.after;
             transaction.kv.extend(ended_periods::add(state, namespace, periods, *updated));

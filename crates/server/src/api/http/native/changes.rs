@@ -38,6 +38,7 @@ use crate::auth::Caller;
 #[cfg(test)]
 use crate::auth::MAX_AUTHOR_UNITS;
 use crate::codec::json_body;
+use crate::domain::config::applied::AppliedWrite;
 use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::listeners::{ListenerPercent, Wait};
 use crate::domain::config::masking::write_check::{authorize_comparison, authorize_comparisons};
@@ -107,10 +108,18 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
     let read = body::parse_write(bytes, move || {
         Ok(parse_changes(&buffered.bytes, &query, &write_source, ip))
     });
-    let ParsedChanges { items, expected, author, wait, emergency: reason, ends_freeze, mode } =
-        read.await?.map_err(|InvalidChange { part, text }| {
-            change_error(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
-        })?;
+    let ParsedChanges {
+        items,
+        expected,
+        applied,
+        author,
+        wait,
+        emergency: reason,
+        ends_freeze,
+        mode,
+    } = read.await?.map_err(|InvalidChange { part, text }| {
+        change_error(StatusCode::BAD_REQUEST, u64::try_from(part).unwrap_or(u64::MAX), &text)
+    })?;
     if let Some(options) = plan::options(&request, mode == WriteMode::DryRun)? {
         let items = caller.authorize_preview(items)?.into_key();
         authorize_comparisons(&app.node, caller, &items)?;
@@ -134,7 +143,8 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
     }
     let keys = items.iter().map(ChangeItem::key);
     let emergency = emergency::authorize(caller, &request.actor(), reason.as_deref(), keys)?;
-    let options = ChangeOptions { expected, emergency, ends_freeze, mode, is_recovery: false };
+    let options =
+        ChangeOptions { expected, applied, emergency, ends_freeze, mode, is_recovery: false };
     let result = write::directly(&request, items, options, wait).await;
     Ok(ok(&result.map_err(|failure| change_failed(&failure))?))
 }
@@ -153,6 +163,7 @@ fn read_wait(percent: Option<&str>, ms: Option<u64>) -> Result<Option<Wait>, Cha
 struct ParsedChanges {
     items: Vec<ChangeItem>,
     expected: Vec<ExpectedRevision>,
+    applied: Vec<AppliedWrite>,
     author: WriteSource,
     wait: Option<Wait>,
     /// The reason for bypassing the policies.
@@ -182,9 +193,10 @@ fn parse_changes(
     let write_source = WriteSource { user, ip, note };
     check_author(&write_source).map_err(|failure| invalid_request(failure.to_string()))?;
     let mut items = Vec::with_capacity(request.changes.len());
+    let mut applied = Vec::new();
     let mut keys = BTreeSet::new();
     for (part, change) in (1..).zip(request.changes) {
-        let item = read_part(change, query, &write_source)
+        let item = read_part(change, &mut applied, query, &write_source)
             .map_err(|error| InvalidChange { part, text: error.to_string() })?;
         if !keys.insert(item.key().clone()) {
             return Err(InvalidChange {
@@ -199,6 +211,7 @@ fn parse_changes(
     Ok(ParsedChanges {
         items,
         expected,
+        applied,
         author: write_source,
         wait,
         emergency: request.emergency,

@@ -2,10 +2,12 @@
 //!
 //! - [`masked`], [`history`], [`search`]: versions, changes and content.
 //! - [`batch_read`]: several configs in one request.
+//! - [`applied`]: the records of `quorate apply`.
 //! - [`listeners`]: the clients that listen to a config.
 //! - [`gray`], [`gray_changes`]: gray releases.
 //! - [`validate`], [`promotion`]: checks and plans that precede a publish.
 
+pub(crate) mod applied;
 pub(crate) mod batch_read;
 pub(crate) mod gray;
 pub(crate) mod gray_changes;

@@ -15,8 +15,8 @@ use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
 };
 use crate::api::http::native::configs::{
-    self, batch_read, gray, gray_changes, history, listeners, masked, promotion, replacement,
-    search, validate,
+    self, applied, batch_read, gray, gray_changes, history, listeners, masked, promotion,
+    replacement, search, validate,
 };
 use crate::api::http::native::events::{self, integrations, watch};
 use crate::api::http::native::locks::{self, held};
@@ -47,6 +47,8 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/access/preview" Native call!(access::preview, ACCESS_PREVIEW), write(Area::Access);
     GET Root "/quorate/v1/access/refusals" Native call!(access::list_denials, ACCESS), read(Area::Access);
     GET Root "/quorate/v1/agent-cards/endpoints" Native call!(agent_endpoints::list, BARE_READ), AI_READ;
+    GET Root "/quorate/v1/applied" Native call!(applied::list, QUERY), LIST;
+    POST Root "/quorate/v1/applied" Native call!(applied::record, COMMAND), WRITE;
     GET Root "/quorate/v1/audit" Native call!(audit::list, AUDIT_LOG), read(Area::Audit);
     GET Root "/quorate/v1/audit/check" Native call!(audit::check, AUDIT_LOG), read(Area::Audit);
     GET Root "/quorate/v1/backup" Native call!(backup::download, BACKUP_DOWNLOAD), read(Area::Backup);

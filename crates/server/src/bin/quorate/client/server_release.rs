@@ -34,6 +34,8 @@ const CURRENT_MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/co
 /// The operations and query parameters that [`OLDEST_SUPPORTED_RELEASE`] lacks. A unit test keeps the
 /// list complete. Fields of a body need no entry, because a server rejects those that it does not know.
 const ADDITIONS: &[ApiFeature] = &[
+    ApiFeature::operation("GET", "/quorate/v1/applied"),
+    ApiFeature::operation("POST", "/quorate/v1/applied"),
     ApiFeature::parameter("POST", "/quorate/v1/changes", "plan"),
     ApiFeature::parameter("POST", "/quorate/v1/changes", "diffs"),
     ApiFeature::parameter("POST", "/quorate/v1/changes", "listeners"),

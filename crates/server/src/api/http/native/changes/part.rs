@@ -16,6 +16,7 @@ use serde::Deserialize;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::native_types::plan::ExpectedVersion;
 use crate::api::params;
+use crate::domain::config::applied::{AppliedDigests, AppliedWrite, InvalidDigests};
 use crate::domain::config::check_fields;
 #[cfg(test)]
 use crate::domain::config::field_limits;
@@ -82,6 +83,8 @@ pub(crate) struct PublishPart {
     #[serde(default)]
     #[cfg_attr(test, schemars(extend("default" = "any")))]
     only: Existence,
+    /// The record of quorate apply, which is committed with the change. Requires feature level 12.
+    applied: Option<AppliedDigests>,
 }
 
 #[derive(Deserialize)]
@@ -103,6 +106,9 @@ pub(crate) struct RemovePart {
     #[cfg_attr(test, schemars(extend("enum" = ["any", "old"])))]
     #[cfg_attr(test, schemars(extend("default" = "any")))]
     only: Existence,
+    /// Delete the record of quorate apply with the config. Requires feature level 12.
+    #[serde(default)]
+    forget_applied: bool,
 }
 
 #[derive(Deserialize, Default, Clone, Copy)]
@@ -130,6 +136,8 @@ pub(crate) enum ChangeFieldError {
     Md5,
     #[error(transparent)]
     ContentType(#[from] params::UnknownConfigType),
+    #[error(transparent)]
+    Applied(#[from] InvalidDigests),
     #[error("only=new is not valid for a remove; use old or any")]
     RemoveNew,
     #[error("expected may name only configs that the request changes")]
@@ -168,8 +176,10 @@ const fn presence(only: Existence, expected: Option<ExpectedMd5>) -> Presence {
     }
 }
 
+/// Parses one change, and adds its write of an apply record, if it has one, to `applied`.
 pub(crate) fn read_part(
     part: ChangePart,
+    applied: &mut Vec<AppliedWrite>,
     query: &WriteQuery,
     write_source: &WriteSource,
 ) -> Result<ChangeItem, ChangeFieldError> {
@@ -192,6 +202,9 @@ pub(crate) fn read_part(
             check_fields(&metadata, write_source)?;
             let expected = expected(publish.expected_md5)?;
             let content_type = params::optional_config_type(&publish.r#type)?.unwrap_or_default();
+            if publish.applied.is_some() {
+                applied.push(AppliedWrite::new(&key, publish.applied)?);
+            }
             let content = Bytes::from(publish.content.into_bytes().into_boxed_slice());
             Ok(ChangeItem::Publish(Publish {
                 key,
@@ -212,6 +225,9 @@ pub(crate) fn read_part(
             let presence = presence(removed.only, expected);
             if presence == Presence::MustNotExist {
                 return Err(ChangeFieldError::RemoveNew);
+            }
+            if removed.forget_applied {
+                applied.push(AppliedWrite::new(&key, None)?);
             }
             Ok(ChangeItem::Remove(Remove {
                 key,

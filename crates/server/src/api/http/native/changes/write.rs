@@ -68,6 +68,7 @@ pub(super) async fn for_approval(
         items,
         registry_name: None,
         expected,
+        applied: Vec::new(),
         strategy: StrategyChoice::Unspecified,
         not_before: None,
         not_after: None,

@@ -161,10 +161,12 @@ pub(super) fn new_rollout(
     }
     let author = author(caller, ip, body.reason.as_deref(), body.user)?;
     let mut items = Vec::new();
+    let mut applied = Vec::new();
     let mut keys = BTreeSet::new();
     for (index, change) in body.changes.into_iter().enumerate() {
         let invalid = |reason: String| RolloutError::invalid(format!("changes[{index}]"), reason);
-        let item = read_part(change, query, &author).map_err(|error| invalid(error.to_string()))?;
+        let item = read_part(change, &mut applied, query, &author)
+            .map_err(|error| invalid(error.to_string()))?;
         if !keys.insert(item.key().clone()) {
             return Err(invalid(format!("config {} appears more than once", item.key())));
         }
@@ -179,6 +181,7 @@ pub(super) fn new_rollout(
         items: caller.authorize_all(items).map_err(RolloutError::Denied)?,
         registry_name: None,
         expected,
+        applied,
         author,
         person: caller.person(),
         is_auth_enforced: caller.is_enforced(),

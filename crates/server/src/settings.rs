@@ -13,7 +13,7 @@
 mod ai;
 mod backup;
 mod encryption;
-pub(crate) mod endpoint;
+pub mod endpoint;
 mod error;
 pub(crate) mod file;
 mod ldap;

@@ -87,7 +87,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// The host or the port is missing or invalid.
-    pub(crate) fn parse_advertised(text: &str, default_port: u16) -> Result<Self, EndpointError> {
+    pub fn parse_advertised(text: &str, default_port: u16) -> Result<Self, EndpointError> {
         let (host, port) =
             Self::parse_optional_port(text).map_err(|problem| problem.in_text(text))?;
         if port == Some(0) {
@@ -133,17 +133,17 @@ impl Endpoint {
         }
     }
 
-    pub(crate) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         &self.host
     }
 
     /// Returns the port, which is 0 if the listener may take any free port.
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
     /// Returns the same host with another port.
-    pub(crate) fn with_port(&self, port: u16) -> Self {
+    pub fn with_port(&self, port: u16) -> Self {
         Self { host: self.host.clone(), port }
     }
 
@@ -154,7 +154,7 @@ impl Endpoint {
 
     /// Returns whether the host is a loopback address or `localhost`. Other names do not count,
     /// because their DNS records can change.
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         match self.address() {
             Some(address) => address.is_loopback(),
             None => self.host == "localhost",

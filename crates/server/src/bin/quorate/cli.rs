@@ -65,6 +65,7 @@ use self::operations::cluster::args::{ClusterCommand, OnlineClusterCommand};
 use self::operations::doctor::DoctorArgs;
 use self::operations::encryption::args::EncryptionCommand;
 use self::operations::health::args::HealthArgs;
+use self::operations::init::InitArgs;
 use self::operations::init_secrets::InitSecretsArgs;
 use self::operations::kubernetes::KubernetesCommand;
 use self::operations::serve::ServeArgs;
@@ -175,6 +176,8 @@ enum RootCommand {
     /// Import access control data from Nacos
     #[command(mut_arg("json", json_help("Print the output as JSON")))]
     Access(RemoteArgs<Nested<AccessImportCommand>>),
+    /// Write the secrets, certificates and settings of a secured cluster
+    Init(InitArgs),
     /// Generate a cluster secret and a first password, unless their files exist
     #[command(after_help = "Only their owner can read the new files. If you run this \
         command as root, they belong to the owner of their directory.")]
@@ -251,6 +254,7 @@ impl RootCommand {
             Self::Audit(args) => args.run(env, api_command::run),
             Self::Migrate(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::Access(args) => args.run(env, |args, flags| args.command.run(flags)),
+            Self::Init(args) => Ok(args.run()),
             Self::InitSecrets(args) => Ok(args.run()),
             Self::Kubernetes(args) => args.run(env, |args, flags| args.command.run(flags)),
             Self::Login(args) => args.run(env, LoginArgs::run),

@@ -11,7 +11,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Events", &["watch", "webhook", "endpoint"]),
     (
         "Nodes and clusters",
-        &["serve", "doctor", "status", "health", "cluster", "init-secrets", "kubernetes"],
+        &["init", "serve", "doctor", "status", "health", "cluster", "init-secrets", "kubernetes"],
     ),
     ("Data protection", &["backup", "check", "encryption"]),
     ("Access control", &["auth", "user", "role", "token", "issuer", "audit"]),

@@ -24,3 +24,4 @@ mod revocation;
 pub(crate) mod route_coverage;
 mod secret_leaks;
 mod tenant_isolation;
+mod token_file;

@@ -55,7 +55,6 @@ use self::options::server_trust;
 use self::server_release::NodeFacts;
 use self::url_prefix::{DEFAULT_CONTEXT, MountError};
 use crate::terminal::prompt::prompt_without_echo;
-use crate::terminal::text_file;
 
 const JSON: &str = "application/json";
 pub(crate) const FORM: &str = "application/x-www-form-urlencoded";
@@ -150,11 +149,10 @@ impl ApiClient {
             server.login = Some(UserPassword { user: name.clone(), password });
             return Ok(server);
         }
-        let token = match token_file {
-            Some(path) => Some(text_file::read_unicode(path.as_ref())?),
-            None => token.clone(),
+        let mut token = match token_file {
+            Some(path) => Some(ClientCredentials::from_token_file(path.as_ref())?),
+            None => token.as_ref().map(|token| ClientCredentials::Token(token.trim().to_owned())),
         };
-        let mut token = token.map(|token| ClientCredentials::Token(token.trim().to_owned()));
         if token.is_none()
             && connect_options.allows_saved_login
             && let Some(file) = &connect_options.logins_file
@@ -233,7 +231,11 @@ impl ApiClient {
         let is_named = endpoints.urls().iter().all(|url| self.endpoints.urls().contains(url));
         let is_bound = match credentials {
             Some(ClientCredentials::SavedLogin { .. }) => !is_named,
-            Some(ClientCredentials::Token(_) | ClientCredentials::Secret(_)) => false,
+            Some(
+                ClientCredentials::Token(_)
+                | ClientCredentials::TokenFile { .. }
+                | ClientCredentials::Secret(_),
+            ) => false,
             None => self.key.lock().is_some(),
         };
         (!is_bound && !self.is_mounted()).then(|| Self {
@@ -284,6 +286,7 @@ impl ApiClient {
     /// could be renewed, or the server reported a different context path. Also waits for a rate limit.
     pub(crate) async fn send(&self, outgoing: &OutgoingRequest<'_>) -> Result<ApiResponse> {
         self.first_login.get_or_try_init(|| self.log_in()).await?;
+        let token = self.file_token();
         let mut response = self.send_within_rate_limit(outgoing).await?;
         if response.status == 404
             && let Some(context) = &self.context
@@ -292,9 +295,7 @@ impl ApiClient {
             *context.lock() = reported;
             response = self.send_within_rate_limit(outgoing).await?;
         }
-        if matches!(response.status, 401 | 403)
-            && (self.reload_operator_key() || self.log_in().await?)
-        {
+        if matches!(response.status, 401 | 403) && self.renew_credential(token.as_deref()).await? {
             return self.send_within_rate_limit(outgoing).await;
         }
         Ok(response)

@@ -1,5 +1,8 @@
 //! The credentials of the API client: logs in, renews them and authenticates each request.
 
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
 use anyhow::{Result, bail};
 use hyper::Method;
 use quorate::auth::PLACEHOLDER_TOKEN;
@@ -7,9 +10,15 @@ use quorate::auth::credentials::request_signing;
 use quorate::codec::form::encoded;
 use quorate::platform::http_client::HttpError;
 use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
 use super::denial::CredentialKind;
 use super::{ApiClient, FORM, OutgoingRequest, parse_url};
+use crate::terminal::text_file;
+
+/// Maximum wait for a token file that is empty or missing when the server rejects its last token.
+const MAX_REWRITE_TIME: Duration = Duration::from_secs(3);
+const REWRITE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A user name and its password.
 #[derive(Clone)]
@@ -22,6 +31,11 @@ pub(crate) struct UserPassword {
 #[derive(Debug, Clone)]
 pub(super) enum ClientCredentials {
     Token(String),
+    /// A file that another program may renew, and the last token that it held.
+    TokenFile {
+        path: PathBuf,
+        token: String,
+    },
     /// A token from `quorate login`, which is sent only to the servers that it was saved for.
     SavedLogin {
         user: String,
@@ -29,6 +43,30 @@ pub(super) enum ClientCredentials {
     },
     /// The cluster secret, which signs each request and is never sent.
     Secret(String),
+}
+
+impl ClientCredentials {
+    /// Reads a token file. Standard input and pipes can be read only once.
+    pub(super) fn from_token_file(path: &Path) -> Result<Self> {
+        let token = text_file::read_unicode(path)?.trim().to_owned();
+        if text_file::is_stdin(path) || !path.is_file() {
+            return Ok(Self::Token(token));
+        }
+        Ok(Self::TokenFile { path: path.to_owned(), token })
+    }
+
+    /// Reads a token file again by its path, which may lead to another file by now. Keeps the last
+    /// token, and returns false, while the file holds none.
+    fn reload(&mut self) -> bool {
+        let Self::TokenFile { path, token } = self else { return true };
+        let text = path.is_file().then(|| text_file::read_unicode(path).unwrap_or_default());
+        let new = text.as_deref().unwrap_or_default().trim();
+        let is_token = !new.is_empty() && new.bytes().all(|byte| byte.is_ascii_graphic());
+        if is_token {
+            new.clone_into(token);
+        }
+        is_token
+    }
 }
 
 /// The response to a successful login.
@@ -52,6 +90,30 @@ impl ApiClient {
         is_new
     }
 
+    /// Returns the token that was last read from a token file.
+    pub(super) fn file_token(&self) -> Option<String> {
+        let credentials = self.credentials.lock();
+        let Some(ClientCredentials::TokenFile { token, .. }) = &*credentials else { return None };
+        Some(token.clone())
+    }
+
+    /// Rereads the token file. Returns false if there is one and it holds no token.
+    fn reload_token_file(&self) -> bool {
+        self.credentials.lock().as_mut().is_none_or(ClientCredentials::reload)
+    }
+
+    /// Renews the credential after a denial, and returns true if the request is worth repeating.
+    /// `earlier` is [`Self::file_token`] from before the request, because a concurrent request may
+    /// already have read the new token.
+    pub(super) async fn renew_credential(&self, earlier: Option<&str>) -> Result<bool> {
+        let deadline = Instant::now() + MAX_REWRITE_TIME;
+        while !self.reload_token_file() && Instant::now() < deadline {
+            sleep(REWRITE_POLL_INTERVAL).await;
+        }
+        let is_new = self.file_token().as_deref() != earlier || self.reload_operator_key();
+        Ok(is_new || self.log_in().await?)
+    }
+
     /// Returns the kind of credential that requests carry.
     pub(crate) fn credential(&self) -> CredentialKind {
         if let Some(UserPassword { user, .. }) = &self.login {
@@ -61,7 +123,9 @@ impl ApiClient {
             return CredentialKind::OperatorKey(file.clone());
         }
         match &*self.credentials.lock() {
-            Some(ClientCredentials::Token(_)) => CredentialKind::Token,
+            Some(ClientCredentials::Token(_) | ClientCredentials::TokenFile { .. }) => {
+                CredentialKind::Token
+            }
             Some(ClientCredentials::SavedLogin { user, .. }) => {
                 CredentialKind::SavedLogin(user.clone())
             }
@@ -118,11 +182,17 @@ impl ApiClient {
         path: &str,
         outgoing: &OutgoingRequest<'_>,
     ) -> Result<Option<String>, HttpError> {
+        // Do not wait for a denial: in observe mode, an expired token is served as anonymous.
+        self.reload_token_file();
         match (&self.operator_key(), &*self.credentials.lock()) {
             (Some(token), _)
             | (
                 None,
-                Some(ClientCredentials::Token(token) | ClientCredentials::SavedLogin { token, .. }),
+                Some(
+                    ClientCredentials::Token(token)
+                    | ClientCredentials::TokenFile { token, .. }
+                    | ClientCredentials::SavedLogin { token, .. },
+                ),
             ) => Ok(Some(format!("Bearer {token}"))),
             (None, Some(ClientCredentials::Secret(secret))) => {
                 // Sign the path that the node receives: without a proxy's mount point, and with the
@@ -139,5 +209,48 @@ impl ApiClient {
             }
             (None, None) => Ok(None),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn client_with(path: &Path) -> ApiClient {
+        let client = ApiClient::new("http://127.0.0.1:1", None).unwrap();
+        *client.credentials.lock() = Some(ClientCredentials::from_token_file(path).unwrap());
+        client
+    }
+
+    #[test]
+    fn token_file_keeps_its_last_token_while_it_holds_none() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "old\n").unwrap();
+        let client = client_with(file.path());
+        for content in [&b""[..], b"\n", b"<h1>Bad Gateway</h1>", b"\xff"] {
+            fs::write(&file, content).unwrap();
+            assert!(!client.reload_token_file());
+        }
+        fs::remove_file(&file).unwrap();
+        assert!(!client.reload_token_file());
+        assert_eq!(client.file_token().unwrap(), "old");
+        fs::write(&file, "new\r\n").unwrap();
+        assert!(client.reload_token_file());
+        assert_eq!(client.file_token().unwrap(), "new");
+    }
+
+    #[tokio::test]
+    async fn denied_request_is_repeated_only_with_another_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "old").unwrap();
+        let client = client_with(file.path());
+        assert!(!client.renew_credential(Some("old")).await.unwrap());
+        fs::write(&file, "").unwrap();
+        let rewrite = async { fs::write(&file, "new").unwrap() };
+        let (renewed, ()) = tokio::join!(client.renew_credential(Some("old")), rewrite);
+        assert!(renewed.unwrap(), "the empty file is awaited");
+        assert!(client.renew_credential(Some("old")).await.unwrap(), "a concurrent request");
     }
 }

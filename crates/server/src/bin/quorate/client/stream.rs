@@ -35,9 +35,10 @@ impl ApiClient {
                 Err(ReleaseCheckError::Http(error)) => return Err(error.into()),
                 Err(ReleaseCheckError::Unavailable(response)) => check_response(&response)?,
             }
+            let token = self.file_token();
             let response = self.send_unbuffered(&base, path).await?;
             let is_denied = response.status() == StatusCode::FORBIDDEN;
-            if is_denied && (self.reload_operator_key() || self.log_in().await?) {
+            if is_denied && self.renew_credential(token.as_deref()).await? {
                 return self.send_unbuffered(&base, path).await;
             }
             Ok(response)

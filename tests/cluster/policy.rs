@@ -14,6 +14,7 @@ mod lagging_follower;
 mod masked_addresses;
 pub(crate) mod one_path;
 mod plan;
+mod rejected_before;
 mod requests;
 mod responses;
 mod reused_names;

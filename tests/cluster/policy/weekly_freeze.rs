@@ -78,7 +78,7 @@ async fn restart(auth: &mut AuthCluster) {
     auth.wait_applied().await;
 }
 
-async fn wait_for_level(caller: &Caller, level: u32) -> Value {
+pub(super) async fn wait_for_level(caller: &Caller, level: u32) -> Value {
     wait_until(&format!("feature level {level}"), READY_TIMEOUT, async || {
         let status = ok(&caller.get("/quorate/v1/cluster").await);
         (status["featureLevel"] == level).then_some(status)

@@ -52,5 +52,5 @@ pub(crate) mod undo;
 pub(crate) mod unfreeze;
 mod unstaged;
 mod update;
-mod warnings;
+pub(crate) mod warnings;
 mod watch;

@@ -68,7 +68,7 @@ pub(crate) fn by_access_change(before: &State, after: &State, caller: &Caller) -
 }
 
 /// Returns the warnings for the reviewers of a pending rollout, if it changes the policy.
-pub(crate) fn by_rollout(node: &Node, caller: &Caller, id: u64) -> Vec<String> {
+pub(super) fn by_rollout(node: &Node, caller: &Caller, id: u64) -> Vec<String> {
     let state = node.store().snapshot();
     let stored = StoredRollout::find(&state, id).filter(|StoredRollout { rollout, .. }| {
         rollout.progress.state == RolloutState::Pending && rollout.keys().iter().any(is_policy_key)

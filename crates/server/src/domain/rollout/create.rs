@@ -136,10 +136,11 @@ pub(super) async fn create_ending(
         return Err(OperationError::Propose { subject, cause }.into());
     }
     atomic_changes::check(node, &items).await?;
-    let rolled_back_before =
-        warnings::rolled_back_before(node, caller, &items, digest(&items)).await;
+    let attempts = warnings::earlier_attempts(node, caller, &items, digest(&items)).await;
     let decide = |state: &State| -> Result<_, RolloutError> {
-        let mut rollout = Rollout { rolled_back_before, ..draft(node, state, &request, &items)? };
+        let mut rollout = draft(node, state, &request, &items)?;
+        rollout.rolled_back_before = attempts.rolled_back;
+        rollout.rejected_before.clone_from(&attempts.rejected);
         rollout.ended_periods = periods.to_vec();
         if let Some(earlier) = find_earlier(state, &rollout)? {
             return Ok((None, (earlier, false)));

@@ -211,7 +211,12 @@ pub(crate) fn rolled_back_content(
     // Searching a record is much faster than decoding it.
     let finder = memchr::memmem::Finder::new(key.data_id());
     let ended = RolloutPhase::Ended.entries(state).filter(|it| finder.find(&it.1.value).is_some());
-    ended.filter_map(|(id, _)| storage::contents(state, id)).flatten().find_map(|item| {
+    let contents = ended.filter_map(|(id, entry)| {
+        let items = storage::contents(state, id)?;
+        let end = StoredRollout::decode(entry)?.rollout.progress.state;
+        (end == RolloutState::RolledBack).then_some(items)
+    });
+    contents.flatten().find_map(|item| {
         let ChangeItem::Publish(publish) = item else { return None };
         let version =
             ContentVersion { content: publish.content, content_type: publish.content_type };

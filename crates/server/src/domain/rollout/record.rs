@@ -1,6 +1,6 @@
 //! The replicated record of a rollout.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::command::ExpectedRevision;
 use quorate_core::key::{GroupKey, NamespaceId};
@@ -82,6 +82,10 @@ pub(crate) struct Rollout {
     /// The last rollout that had one of the same contents and was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rolled_back_before: Option<u64>,
+    /// By the index of a change, the last rollout that had the same change and was rejected. Shown
+    /// only to callers who may read that config.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) rejected_before: BTreeMap<usize, u64>,
     /// The clients that still fail their probes after a rollback, once that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unrecovered: Option<Vec<String>>,

@@ -27,6 +27,9 @@ const MAX_ENDED: usize = 1000;
 const FULL_NAMESPACES: usize = 4;
 /// Maximum size of the records and contents of the pending rollouts, and of the ended ones.
 pub(super) const MAX_PHASE_BYTES: usize = 64 << 20;
+/// The feature level from which a rejected rollout keeps its contents. An older node would report
+/// them as rolled back.
+const REJECTED_CONTENTS_LEVEL: u32 = 12;
 
 /// A group of states whose records share a name prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,7 +163,14 @@ pub(super) fn encode_contents(items: &[ChangeItem]) -> Bytes {
     encode_command(&Command::Changes(items.to_vec()))
 }
 
-/// Returns a rollout's changes. They are stored until it ends, and after a rollback.
+/// Returns whether a rollout that ends in `state` keeps its contents. They are in no history, and
+/// people need them to find the defect, and to recognize it when it is submitted again.
+pub(super) fn keeps_contents(state: RolloutState, feature_level: u32) -> bool {
+    state == RolloutState::RolledBack
+        || state == RolloutState::Rejected && feature_level >= REJECTED_CONTENTS_LEVEL
+}
+
+/// Returns a rollout's changes. They are stored until it ends, or longer: see [`keeps_contents`].
 pub(super) fn contents(state: &State, id: u64) -> Option<Vec<ChangeItem>> {
     let proposal = decode_proposal(state.kv_entry(&contents_key(id))?.value.clone()).ok()?;
     if let Command::Changes(items) = proposal.command { Some(items) } else { None }

@@ -307,7 +307,7 @@ impl<'a> RolloutUpdate<'a> {
         if was_pending {
             self.settle_approvals(state);
         }
-        transaction.kv = self.record_writes();
+        transaction.kv = self.record_writes(state.feature_level());
         if publishes && self.after.progress.state == RolloutState::Completed {
             transaction.kv.extend(self.before.rollout.applied.iter().map(AppliedWrite::to_kv));
         }
@@ -343,7 +343,7 @@ impl<'a> RolloutUpdate<'a> {
         }
     }
 
-    fn record_writes(&self) -> Vec<KvOp> {
+    fn record_writes(&self, feature_level: u32) -> Vec<KvOp> {
         let id = self.after.id;
         let state = self.after.progress.state;
         let revision = self.before.revision;
@@ -363,8 +363,7 @@ impl<'a> RolloutUpdate<'a> {
         if state.has_ended() {
             writes.push(storage::delete(storage::baseline_key(id)));
         }
-        // Content that was rolled back is in no history, and people need it to find the defect.
-        if state.has_ended() && state != RolloutState::RolledBack {
+        if state.has_ended() && !storage::keeps_contents(state, feature_level) {
             writes.push(storage::delete(storage::contents_key(id)));
         }
         writes

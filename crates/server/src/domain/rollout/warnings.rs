@@ -1,6 +1,6 @@
-//! The warnings that the author of a new rollout receives.
+//! The warnings that the author and the reviewers of a rollout receive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use quorate_core::command::ChangeItem;
@@ -22,6 +22,9 @@ use crate::domain::policy::strategy::timing::RolloutTiming;
 use crate::platform::blocking;
 use crate::settings::units::format_duration;
 
+/// Maximum number of configs that one warning names.
+const MAX_NAMES: usize = 5;
+
 /// Returns the reasons a pending rollout may not behave as its author expects.
 pub(super) async fn collect(
     node: &Node,
@@ -35,41 +38,98 @@ pub(super) async fn collect(
     let listeners = missing_listeners(node, caller, rollout).await;
     let warnings =
         listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
+    let warnings = warnings.chain(rejections(caller, rollout));
     let typos = rollout.strategy.gates.iter().filter_map(mistyped_placeholder);
     warnings.chain(typos).chain(affected::by_pending(node, caller, rollout, items)).collect()
 }
 
-/// Returns the last rollout that was rolled back with one of these contents, or that was reverted and
-/// has their `digest`.
-pub(super) async fn rolled_back_before(
+/// Returns the warnings for the reviewers of a pending rollout.
+pub(crate) fn for_reviewer(node: &Node, caller: &Caller, id: u64) -> Vec<String> {
+    let stored = StoredRollout::find(&node.store().snapshot(), id);
+    let mut warnings = stored.map_or_else(Vec::new, |it| rejections(caller, &it.rollout));
+    warnings.extend(affected::by_rollout(node, caller, id));
+    warnings
+}
+
+/// Names the changes of an open rollout that a reviewer has already rejected. A match confirms a
+/// guess of the content, so it needs permission to read, and is in no timeline entry or event.
+fn rejections(caller: &Caller, rollout: &Rollout) -> Vec<String> {
+    if rollout.rejected_before.is_empty() || rollout.progress.state.has_ended() {
+        return Vec::new();
+    }
+    let keys = rollout.keys();
+    let mut names: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for (index, id) in &rollout.rejected_before {
+        if let Some(key) = keys.get(*index).filter(|key| caller.can(*key, Action::Read)) {
+            names.entry(*id).or_default().push(key.parts().join("/"));
+        }
+    }
+    let warning = |(id, mut names): (u64, Vec<String>)| {
+        let others = names.len().saturating_sub(MAX_NAMES);
+        names.truncate(MAX_NAMES);
+        let others = if others > 0 { format!(" and {others} more") } else { String::new() };
+        format!("rollout {id} had the same change to {}{others} and was rejected", names.join(", "))
+    };
+    names.into_iter().map(warning).collect()
+}
+
+/// The ended rollouts whose changes a new one repeats.
+#[derive(Debug, Default)]
+pub(super) struct EarlierAttempts {
+    /// The last rollout that was rolled back with one of the contents, or reverted with all of them.
+    pub(super) rolled_back: Option<u64>,
+    /// See [`Rollout::rejected_before`].
+    pub(super) rejected: BTreeMap<usize, u64>,
+}
+
+/// Finds the rollouts that had some of these changes, or their `digest`, and did not last.
+pub(super) async fn earlier_attempts(
     node: &Node,
     caller: &Caller,
     items: &[ChangeItem],
     digest: String,
-) -> Option<u64> {
+) -> EarlierAttempts {
     let version = |item: &ChangeItem| match item {
-        ChangeItem::Publish(publish) => Some((publish.key.clone(), publish.md5)),
+        ChangeItem::Publish(publish) => Some(publish.md5),
         ChangeItem::Remove(_) => None,
     };
     let state = node.store().snapshot();
-    let mut new: BTreeMap<_, _> = items.iter().filter_map(version).collect();
-    // A match confirms a guess of the content, so it needs permission to read.
-    new.retain(|key, md5| {
-        caller.can(key, Action::Read) && state.config(key).is_none_or(|it| it.md5() != *md5)
-    });
-    let namespace = new.keys().next()?.namespace().to_owned();
-    let digest = (new.len() == items.len()).then_some(digest);
+    let mut new = BTreeMap::new();
+    // Everyone who sees the rollout learns of a rollback, so its author must be able to read.
+    let mut readable = BTreeSet::new();
+    for (index, item) in items.iter().enumerate() {
+        let md5 = version(item);
+        if state.config(item.key()).map(|it| it.md5()) != md5 {
+            new.insert(item.key().clone(), (index, md5));
+            if md5.is_some() && caller.can(item.key(), Action::Read) {
+                readable.insert(index);
+            }
+        }
+    }
+    let Some(namespace) = new.keys().next().map(|key| key.namespace().to_owned()) else {
+        return EarlierAttempts::default();
+    };
+    let digest = (readable.len() == items.len()).then_some(digest);
     let find = move || {
+        let mut found = EarlierAttempts::default();
         let own =
             RolloutPhase::Ended.entries(&state).filter(|it| namespace_of(&it.1.value) == namespace);
-        // Of the ended rollouts, only those that were rolled back keep their contents.
-        own.map(|(id, _)| id).collect::<Vec<_>>().into_iter().rfind(|id| {
-            let old = storage::contents(&state, *id).unwrap_or_default();
-            old.iter().filter_map(version).any(|(key, md5)| new.get(&key) == Some(&md5))
-                || StoredRollout::find(&state, *id).is_some_and(|it| {
-                    it.rollout.reverted.is_some() && Some(it.rollout.digest) == digest
-                })
-        })
+        for StoredRollout { rollout, .. } in own.filter_map(|it| StoredRollout::decode(it.1)) {
+            // Of the ended rollouts, only those that were rolled back or rejected keep their contents.
+            let old = storage::contents(&state, rollout.id).unwrap_or_default();
+            let mut repeated = old.iter().filter_map(|item| {
+                let (index, md5) = new.get(item.key())?;
+                (*md5 == version(item)).then_some(*index)
+            });
+            if rollout.progress.state == RolloutState::Rejected {
+                found.rejected.extend(repeated.map(|index| (index, rollout.id)));
+            } else if repeated.any(|index| readable.contains(&index))
+                || rollout.reverted.is_some() && digest.as_ref() == Some(&rollout.digest)
+            {
+                found.rolled_back = Some(rollout.id);
+            }
+        }
+        found
     };
     blocking::run(find).await
 }

@@ -34,7 +34,7 @@ use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::open::{self, OpenChange};
 use crate::domain::rollout::storage::StoredRollout;
-use crate::domain::rollout::{affected, client_addresses, query, recovery};
+use crate::domain::rollout::{client_addresses, query, recovery, warnings};
 
 /// Returns the response for a failed operation on a rollout.
 pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
@@ -193,7 +193,7 @@ async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult<Jso
     let ParsedAction { action, mode } =
         request::action(id, action, request.body(), request.caller(), ip)?;
     let warnings = if action.action == RolloutAction::Approve {
-        affected::by_rollout(&app.node, request.caller(), id)
+        warnings::for_reviewer(&app.node, request.caller(), id)
     } else {
         Vec::new()
     };
@@ -272,7 +272,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
     let context = ActionContext::new(&app.node, &state, &caller);
     // The rollout may have advanced while the leader was queried.
     let stored = context.find(id)?;
-    let warnings = affected::by_rollout(&app.node, &caller, id);
+    let warnings = warnings::for_reviewer(&app.node, &caller, id);
     let mut view = RolloutView { redelivery, warnings, ..view::detail(context, &stored) };
     if live.step == stored.rollout.progress.step && !view.state.has_ended() {
         view.gates = client_addresses::gates_shown_to(&caller, &stored.rollout, live.gates);

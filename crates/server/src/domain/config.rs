@@ -4,7 +4,7 @@
 //! - [`atomic_changes`], [`bulk`], [`dry_run`], [`write_report`], [`omissions`]: several writes,
 //!   and their reports. [`applied`]: the records that `quorate apply` commits with them.
 //! - [`field_limits`], [`capacity`], [`content_check`], [`validation`]: the checks of a write.
-//!   [`registry_check`], [`registry_gaps`], [`dubbo`]: those for the configs that programs maintain.
+//!   [`registry_check`], [`registry_gaps`]: those for the configs that programs maintain.
 //! - [`client_read`], [`long_poll`], [`poll_switches`]: the reads of clients. [`batch_read`]: those of
 //!   bulk commands.
 //! - [`listeners`], [`listener_clients`], [`read_tracker`]: the clients that wait for a change.
@@ -23,7 +23,6 @@ pub(crate) mod client_read;
 mod content_check;
 pub(crate) mod content_search;
 pub(crate) mod dry_run;
-pub mod dubbo;
 pub(crate) mod field_limits;
 pub(crate) mod freezes;
 pub(crate) mod gray_base;
@@ -74,6 +73,7 @@ pub(crate) use self::request::{
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::is_conflict;
 use crate::auth::{Allowed, Read, Write};
+pub use crate::domain::operation::dubbo;
 use crate::domain::policy::emergency::Emergency;
 use crate::domain::policy::enforce::PolicyOverride;
 

@@ -1,7 +1,7 @@
 //! The parts that operations of every subject are built from.
 //!
 //! - [`error`], [`naming_error`], [`policy_violation`]: the error types.
-//! - [`config_kind`], [`registry_document`]: the kinds of data that are stored as configs.
+//! - [`config_kind`], [`registry_document`], [`dubbo`]: the kinds of data that are stored as configs.
 //! - [`rule_patterns`]: the checks that validation, masking and policy rules share.
 //! - [`propose`], [`kv`]: replicated writes, and conditional writes of KV records.
 //! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
@@ -13,6 +13,7 @@
 
 pub mod config_kind;
 pub(crate) mod config_name;
+pub mod dubbo;
 pub(crate) mod error;
 pub(crate) mod kv;
 pub(crate) mod naming_error;

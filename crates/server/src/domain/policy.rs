@@ -9,9 +9,11 @@
 //! - [`freeze_end`]: the check of a new version of a policy.
 //! - [`ended_periods`]: the periods of weekly freezes that were ended early.
 //! - [`emergency`]: the audited bypass.
+//! - [`dubbo_exemption`]: the writes of Dubbo that a policy can allow.
 
 pub(crate) mod applicable;
 pub(crate) mod document;
+pub(crate) mod dubbo_exemption;
 pub(crate) mod emergency;
 pub mod ended_periods;
 pub(crate) mod enforce;

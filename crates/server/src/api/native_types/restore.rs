@@ -47,6 +47,10 @@ pub struct RestorePlanReport {
     pub unknown: Vec<UnknownRow>,
     /// Configs that did not exist at the target and are kept.
     pub created_later: Vec<ConfigName>,
+    /// Configs that differ from the target, and are kept because Dubbo publishes them. Omitted if
+    /// there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dubbo: Vec<ConfigName>,
     pub unchanged: usize,
     /// The data that the operation leaves out.
     #[serde(default)]

@@ -20,11 +20,11 @@ use crate::domain::operation::error::{OperationError, Subject};
 use crate::domain::operation::policy_violation::InvalidPolicy;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::propose::is_conflict;
-use crate::domain::policy::ended_periods;
 use crate::domain::policy::fields::parse_json;
 use crate::domain::policy::freeze::FreezeWindow;
 use crate::domain::policy::parser::parse_freeze;
 use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::policy::{dubbo_exemption, ended_periods};
 
 /// A valid freeze that is not over, in the JSON form of a policy.
 #[derive(Debug, Clone)]
@@ -78,11 +78,15 @@ pub(crate) async fn add(
     let namespace = policy_key.namespace();
     loop {
         let (current, _) = node.store().config(&key);
-        let content = with_freeze(namespace, current.as_ref(), freeze, node.date().0)?;
+        let policy = match &current {
+            Some(entry) => freezable_policy(namespace, entry)?,
+            None => new_policy(node).await,
+        };
+        let content = with_freeze(policy, freeze, node.date().0);
         let request = PublishRequest {
             content_type: ContentType::parse_or_text("json"),
             metadata: current.as_ref().map_or_else(ConfigMetadata::default, stored_metadata),
-            ..PublishRequest::new(policy_key.clone(), content, write_source.clone())
+            ..PublishRequest::new(policy_key.clone(), content.clone(), write_source.clone())
         };
         check(node, &request).await?;
         let revision = current.as_ref().map(ConfigEntry::modify_revision);
@@ -108,8 +112,8 @@ pub(crate) async fn add(
             {
                 Ok(reply) => {
                     let is_new_policy = current.is_none();
-                    let policy = NamespacePolicy::from_entry(namespace, current.as_ref());
-                    let rules = policy.document().ok().filter(|_| !is_new_policy);
+                    let policy = NamespacePolicy::draft(namespace, Some(&content[..]));
+                    let rules = policy.document();
                     let exemptions = rules.map(|it| it.freeze_exemptions()).unwrap_or_default();
                     return Ok(AddedFreeze { revision: reply.revision, is_new_policy, exemptions });
                 }
@@ -125,23 +129,30 @@ pub(crate) async fn add(
     }
 }
 
-/// Returns the content of a policy with a freeze added.
-fn with_freeze(
-    namespace: &str,
-    current: Option<&ConfigEntry>,
-    freeze: &NewFreeze,
-    now_ms: u64,
-) -> Result<Bytes, PolicyViolation> {
-    let mut policy = json!({"rules": [{"group": "*", "dataId": "*", "freeze": true}]});
-    if let Some(entry) = current {
-        let stored = NamespacePolicy::from_entry(namespace, current);
-        let namespace = namespace.to_owned();
-        if !stored.document()?.has_freezable_rule() {
-            return Err(PolicyViolation::NothingToFreeze { namespace });
-        }
-        policy = parse_json(&entry.content())
-            .map_err(|cause| PolicyViolation::InvalidStoredPolicy { namespace, cause })?;
+/// Returns the policy for a namespace that has none. Only this one gets the exemption for Dubbo,
+/// which in an existing policy would also lift approvals and earlier freezes.
+async fn new_policy(node: &Node) -> Value {
+    let rules = json!([{"group": "*", "dataId": "*", "freeze": true}]);
+    if dubbo_exemption::is_supported(node).await {
+        json!({"rules": rules, (dubbo_exemption::FIELD): true})
+    } else {
+        json!({"rules": rules})
     }
+}
+
+/// Returns the JSON of a stored policy, if a freeze would have an effect in it.
+fn freezable_policy(namespace: &str, entry: &ConfigEntry) -> Result<Value, PolicyViolation> {
+    let stored = NamespacePolicy::from_entry(namespace, Some(entry));
+    let namespace = namespace.to_owned();
+    if !stored.document()?.has_freezable_rule() {
+        return Err(PolicyViolation::NothingToFreeze { namespace });
+    }
+    parse_json(&entry.content())
+        .map_err(|cause| PolicyViolation::InvalidStoredPolicy { namespace, cause })
+}
+
+/// Returns the content of a policy with a freeze added.
+fn with_freeze(mut policy: Value, freeze: &NewFreeze, now_ms: u64) -> Bytes {
     // A valid policy is an object, and its freezes are an array.
     let freezes = policy.as_object_mut().map(|it| it.entry("freezes").or_insert_with(|| json!([])));
     if let Some(Value::Array(freezes)) = freezes {
@@ -149,5 +160,5 @@ fn with_freeze(
         freezes.retain(|existing| *existing != freeze.json && !is_over(existing));
         freezes.push(freeze.json.clone());
     }
-    Ok(format!("{policy:#}\n").into_bytes().into_boxed_slice().into())
+    format!("{policy:#}\n").into_bytes().into_boxed_slice().into()
 }

@@ -2,12 +2,14 @@
 //!
 //! This node checks a write against the policies that it has applied, and proposes it as a
 //! transaction that expects those policies. Apply rejects the write if a policy has been created,
-//! changed or deleted since. The node has then applied that change, so it decides again.
+//! changed or deleted since. The node has then applied that change, so it decides again. The same
+//! holds for the stored version of a config whose write a policy exempts.
 
 use quorate_core::codec::encode_command;
 use quorate_core::command::{
-    ChangeItem, Command, ExpectedPolicy, GrayChange, Outcome, Reply, Transaction,
+    ChangeItem, Command, ExpectedPolicy, ExpectedRevision, GrayChange, Outcome, Reply, Transaction,
 };
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::kv::{KvOp, Table};
 use quorate_core::store::State;
 use quorate_raft::node::Node;
@@ -97,7 +99,7 @@ fn unfrozen_event(namespace: String, changes: &[ChangeItem]) -> Option<KvOp> {
 }
 
 /// Decides with the current policies, and writes a transaction that expects them. Decides again if
-/// a policy changes in between.
+/// a policy or an exempt config changes in between.
 async fn write_transaction(
     node: &Node,
     subject: Subject,
@@ -110,9 +112,10 @@ async fn write_transaction(
     let mut attempts = 0;
     let emergency = exceptions.emergency;
     while attempts < MAX_ATTEMPTS {
-        let PolicyDecision { policies, unfrozen } =
+        let PolicyDecision { policies, exempt, unfrozen } =
             decide_current(node, || parts(command), exceptions, deadline).await?;
         let mut transaction = Transaction { policies, ..to_transaction(command) };
+        transaction.expected.extend_from_slice(&exempt);
         transaction.kv.extend(emergency.into_iter().flat_map(|it| it.record(node)));
         // A revision has only one event, and an emergency must not lose its own.
         let has_event = transaction.kv.iter().any(|write| write.key.table == Table::Event);
@@ -130,6 +133,9 @@ async fn write_transaction(
         };
         match reply_to_result(reply, subject.clone()) {
             Err(OperationError::PolicyChanged) => attempts += 1,
+            // Replicas of a provider start together, and one of them succeeds in each round.
+            Err(OperationError::CasMismatch { .. })
+                if is_outdated(node, &exempt) && Instant::now() < deadline => {}
             // Another write has advanced the audit log. Only one of several concurrent emergencies
             // succeeds in each round, so only the deadline limits these retries.
             Err(failure)
@@ -140,6 +146,15 @@ async fn write_transaction(
         }
     }
     Err(OperationError::PolicyChanged)
+}
+
+/// Returns whether this node has applied a later write of one of these configs.
+fn is_outdated(node: &Node, versions: &[ExpectedRevision]) -> bool {
+    node.store().with_state(|state| {
+        versions
+            .iter()
+            .any(|it| state.config(&it.key).map(ConfigEntry::modify_revision) != it.revision)
+    })
 }
 
 /// Returns a transaction with the same writes as a command.

@@ -421,9 +421,10 @@ pub(crate) async fn check(
     let bytes = content.len();
     let content = content.clone();
     if is_policy_key(key) {
-        let parse = move || policy::parser::parse_new(&content).map(drop);
+        let parse = move || policy::parser::parse_new(&content);
         let parsed = WORK_QUEUE.run(WorkClass::Write, bytes, REQUEST_MEMORY, parse).await?;
-        return parsed.map_err(|reason| invalid(format!("invalid policy: {reason}")));
+        let checked = policy::dubbo_exemption::check_support(node, parsed).await;
+        return checked.map_err(|reason| invalid(format!("invalid policy: {reason}")));
     }
     if rules_key == *key {
         let read = move |memory| {

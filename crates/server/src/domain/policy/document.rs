@@ -17,6 +17,8 @@ pub(crate) struct PolicyDocument {
     /// The policy's strategies, and the built-in one unless the policy redefines it.
     pub(crate) strategies: BTreeMap<String, Strategy>,
     pub(crate) freezes: Vec<Freeze>,
+    /// The field `exemptDubbo`, if the policy has it.
+    pub(crate) exempt_dubbo: Option<bool>,
 }
 
 /// The protection of the configs that match two patterns.
@@ -60,6 +62,11 @@ impl PolicyDocument {
         self.rules.iter().enumerate().find(|(_, rule)| rule.matches(key))
     }
 
+    /// Returns whether no rule applies to Dubbo's own writes.
+    pub(crate) fn exempts_dubbo(&self) -> bool {
+        self.exempt_dubbo == Some(true)
+    }
+
     /// Returns the patterns of the rules that are not exemptions.
     pub(crate) fn protected(&self) -> Vec<ConfigPattern> {
         let rules = self.rules.iter().enumerate();
@@ -88,6 +95,9 @@ impl PolicyDocument {
         if !self.rules.iter().any(|rule| rule.group == "*" && rule.data_id == "*") {
             exemptions.push("configs that match no rule".to_owned());
         }
+        if self.exempts_dubbo() {
+            exemptions.push("the mappings and metadata that Dubbo publishes".to_owned());
+        }
         exemptions
     }
 
@@ -96,6 +106,7 @@ impl PolicyDocument {
         let is_kept = |it: &Freeze| it.window.is_over(now_ms) || next.freezes.contains(it);
         self.rules == next.rules
             && self.strategies == next.strategies
+            && self.exempts_dubbo() == next.exempts_dubbo()
             && self.freezes.iter().all(is_kept)
     }
 

@@ -3,16 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::command::{ChangeItem, Command, ExpectedPolicy, GrayChange};
+use quorate_core::command::{
+    ChangeItem, Command, ExpectedPolicy, ExpectedRevision, GrayChange, Publish,
+};
 use quorate_core::key::GroupKey;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::document::PolicyDocument;
 use super::emergency::Emergency;
-use super::freeze_end;
 use super::stored::NamespacePolicy;
+use super::{dubbo_exemption, freeze_end};
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::policy_violation::{DirectWrite, PolicyViolation};
 
@@ -36,6 +39,8 @@ impl PolicyOverride<'_> {
 pub(crate) struct PolicyDecision {
     /// The policy revisions on which the decision depends.
     pub(crate) policies: Vec<ExpectedPolicy>,
+    /// The config versions on which exemptions from the policies depend.
+    pub(crate) exempt: Vec<ExpectedRevision>,
     /// A namespace whose freeze the write ends.
     pub(crate) unfrozen: Option<String>,
 }
@@ -49,8 +54,8 @@ pub(crate) struct WrittenPart<'a> {
 
 #[derive(Clone, Copy)]
 enum PartKind<'a> {
-    /// A publish of this formal content.
-    Publish(&'a [u8]),
+    /// A publish of formal content.
+    Publish(&'a Publish),
     Remove,
     GrayPublish,
     GrayRemove,
@@ -59,7 +64,7 @@ enum PartKind<'a> {
 impl<'a> From<&'a ChangeItem> for WrittenPart<'a> {
     fn from(item: &'a ChangeItem) -> Self {
         let kind = match item {
-            ChangeItem::Publish(publish) => PartKind::Publish(&publish.content),
+            ChangeItem::Publish(publish) => PartKind::Publish(publish),
             ChangeItem::Remove(_) => PartKind::Remove,
         };
         Self { key: item.key(), kind }
@@ -82,7 +87,7 @@ pub(crate) fn parts(command: &Command) -> impl Iterator<Item = WrittenPart<'_>> 
     let mut changes = &[][..];
     let mut grays = &[][..];
     match command {
-        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(&it.content))),
+        Command::Publish(it) => single = Some((&it.key, PartKind::Publish(it))),
         Command::Remove(it) => single = Some((&it.key, PartKind::Remove)),
         Command::PublishGray(it) => single = Some((&it.key, PartKind::GrayPublish)),
         Command::RemoveGray(it) => single = Some((&it.key, PartKind::GrayRemove)),
@@ -119,12 +124,25 @@ impl WrittenPart<'_> {
     ) -> Result<bool, PolicyViolation> {
         let next = match self.kind {
             _ if !is_policy_key(self.key) => return Ok(false),
-            PartKind::Publish(content) => Some(content),
+            PartKind::Publish(publish) => Some(&*publish.content),
             PartKind::Remove => None,
             PartKind::GrayPublish | PartKind::GrayRemove => return Ok(false),
         };
         let state = node.store().snapshot();
         freeze_end::check(&state, self.key.namespace(), next, now_ms, is_intended)
+    }
+
+    /// Returns the version for which the policy exempts the part, if it does.
+    fn exemption(self, node: &Node, policy: &NamespacePolicy) -> Option<ExpectedRevision> {
+        if !policy.document().is_ok_and(PolicyDocument::exempts_dubbo) {
+            return None;
+        }
+        let publish = match self.kind {
+            PartKind::Publish(publish) => Some(publish),
+            PartKind::Remove => None,
+            PartKind::GrayPublish | PartKind::GrayRemove => return None,
+        };
+        dubbo_exemption::exempt(&node.store().snapshot(), self.key, publish)
     }
 
     const fn classify(self) -> DirectWrite {
@@ -140,8 +158,9 @@ impl WrittenPart<'_> {
             PartKind::GrayPublish if is_policy_key(self.key) => {
                 Err(PolicyViolation::GrayPolicy { namespace: self.key.namespace().to_owned() })
             }
-            PartKind::Publish(content)
-                if is_policy_key(self.key) && policy.approvals_to_publish(content, now_ms) == 0 =>
+            PartKind::Publish(publish)
+                if is_policy_key(self.key)
+                    && policy.approvals_to_publish(&publish.content, now_ms) == 0 =>
             {
                 Ok(())
             }
@@ -160,6 +179,7 @@ fn decide<'a>(
     PolicyOverride { emergency, ends_freeze, is_recovery }: PolicyOverride<'_>,
 ) -> Result<PolicyDecision, OperationError> {
     let mut policies = BTreeMap::new();
+    let mut exempt = Vec::new();
     let mut unfrozen = None;
     let now_ms = node.date().0;
     for (position, part) in (1..).zip(parts) {
@@ -168,8 +188,11 @@ fn decide<'a>(
             policies.entry(namespace).or_insert_with(|| NamespacePolicy::current(node, namespace));
         let blocked =
             |violation| OperationError::Policy { part: position, violation: Box::new(violation) };
-        if !is_recovery && !emergency.is_some_and(|emergency| emergency.covers(part.key)) {
-            part.check(policy, now_ms).map_err(blocked)?;
+        if !is_recovery
+            && !emergency.is_some_and(|emergency| emergency.covers(part.key))
+            && let Err(violation) = part.check(policy, now_ms)
+        {
+            exempt.push(part.exemption(node, policy).ok_or_else(|| blocked(violation))?);
         }
         if part.check_freeze_end(node, now_ms, ends_freeze).map_err(blocked)? {
             unfrozen = Some(namespace.to_owned());
@@ -179,7 +202,7 @@ fn decide<'a>(
         namespace: namespace.to_owned(),
         revision: policy.revision(),
     };
-    Ok(PolicyDecision { policies: policies.into_iter().map(expected).collect(), unfrozen })
+    Ok(PolicyDecision { policies: policies.into_iter().map(expected).collect(), exempt, unfrozen })
 }
 
 /// Checks one change against the policy that this node has applied.

@@ -3,6 +3,7 @@
 
 use quorate_core::command::WriteSource;
 use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 
@@ -11,6 +12,7 @@ use super::freeze::{self, Freeze};
 use super::parser::parse_stored;
 use super::stored::NamespacePolicy;
 use crate::domain::events::ring::NewEvent;
+use crate::domain::operation::dubbo::is_dubbo_data;
 use crate::domain::operation::policy_violation::PolicyViolation;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
@@ -73,12 +75,18 @@ fn ended_until(state: &State, namespace: &str, next: Option<&[u8]>, now_ms: u64)
         (!is_kept).then_some(period.end)
     };
     current.freezes.iter().find_map(shortened).or_else(|| {
-        let active = policy.active_freeze(now_ms).filter(|_| current.rules != next.rules)?;
-        let is_released = |key: &GroupKey| {
-            !is_policy_key(key) && is_freezable(current, key) && !is_freezable(&next, key)
+        let releases_dubbo = next.exempts_dubbo() && !current.exempts_dubbo();
+        let may_release = releases_dubbo || current.rules != next.rules;
+        let active = policy.active_freeze(now_ms).filter(|_| may_release)?;
+        let is_released = |key: &GroupKey, entry: &ConfigEntry| {
+            let is_exempted = || releases_dubbo && is_dubbo_data(key, entry);
+            !is_policy_key(key)
+                && is_freezable(current, key)
+                && (!is_freezable(&next, key) || is_exempted())
         };
         let namespace = NamespaceId::parse_or_public(namespace).ok()?;
-        state.configs_in(&namespace).any(|(key, _)| is_released(key)).then_some(active.until_ms)
+        let mut configs = state.configs_in(&namespace);
+        configs.any(|(key, entry)| is_released(key, entry)).then_some(active.until_ms)
     })
 }
 

@@ -2,7 +2,8 @@
 //!
 //! ```json
 //! {
-//!   "rules": [{"group": "dubbo"}, {"approvals": 1, "strategy": "standard", "freeze": true}],
+//!   "rules": [{"group": "flags"}, {"approvals": 1, "strategy": "standard", "freeze": true}],
+//!   "exemptDubbo": true,
 //!   "strategies": {"standard": {"steps": [{"percent": 100, "bake": "10m"}]}},
 //!   "freezes": [{"weekly": "Fri 18:00-Mon 08:00", "utcOffset": "+08:00"}]
 //! }
@@ -14,6 +15,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::document::{PolicyDocument, PolicyRule};
+use super::dubbo_exemption;
 use super::fields::{PolicyObject, parse_json};
 use super::freeze::{Freeze, FreezeWindow, parse_utc_offset};
 use crate::codec::time::rfc3339_ms;
@@ -55,12 +57,14 @@ fn parse(content: &[u8], min_bake: Duration) -> Result<PolicyDocument, InvalidPo
         return Err(InvalidPolicy::new("", reason));
     }
     let value = parse_json(content)?;
-    let policy = PolicyObject::new(&value, "", &["rules", "strategies", "freezes"])?;
+    let known = ["rules", "strategies", "freezes", dubbo_exemption::FIELD];
+    let policy = PolicyObject::new(&value, "", &known)?;
     let strategies = parse_strategies(&policy, min_bake)?;
     let rules =
         policy.list("rules", MAX_RULES, |rule, path| parse_rule(rule, path, &strategies))?;
     let freezes = policy.list("freezes", MAX_FREEZES, parse_freeze)?;
-    Ok(PolicyDocument { rules, strategies, freezes })
+    let exempt_dubbo = policy.optional(dubbo_exemption::FIELD, "true or false", Value::as_bool)?;
+    Ok(PolicyDocument { rules, strategies, freezes, exempt_dubbo })
 }
 
 /// Returns the strategies that every namespace has.
@@ -201,6 +205,7 @@ mod tests {
             ),
             (r#"{"rule": []}"#.to_owned(), "rule"),
             (r#"{"rules": {}}"#.to_owned(), "rules"),
+            (r#"{"exemptDubbo": "true"}"#.to_owned(), "exemptDubbo"),
             (format!(r#"{{"rules": [{}{{}}]}}"#, "{},".repeat(MAX_RULES)), "rules"),
             (rule("null"), "rules[1]"),
             (rule(r#"{"approval": 1}"#), "rules[1].approval"),

@@ -358,6 +358,7 @@ mod tests {
             ("00:00:02Z", "00:00:01.2Z", FROZEN_MS, 2),
             ("00:00:02Z", "00:00:01.2Z", 2000, 0),
             (r#""approvals": 1"#, r#""approvals": 0"#, 0, 2),
+            (r#""freezes": ["#, r#""exemptDubbo": true, "freezes": ["#, 0, 2),
             (r#""bake": "1m""#, r#""bake": "30s""#, 0, 2),
         ] {
             let next = POLICY.replace(from, to);

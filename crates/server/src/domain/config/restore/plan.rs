@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::past_state::{InvalidTarget, PastState, PastVersion, RestoreTarget, UnknownReason};
 use super::version::RestoredVersion;
 use crate::auth::{Action, Caller};
-use crate::domain::config::dubbo::is_published_by_dubbo;
 use crate::domain::config::omissions::Omission;
 use crate::domain::config::registry_check::check_replacement;
 use crate::domain::operation::config_kind::{BulkOperation, ConfigKind};
+use crate::domain::operation::dubbo::is_dubbo_data;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
 /// The configs that a restore covers.
@@ -31,11 +31,6 @@ impl RestoreScope {
     pub fn selects(&self, [namespace, group, _]: [&str; 3]) -> bool {
         self.namespace.as_ref().is_none_or(|selected| selected.as_str() == namespace)
             && self.group.as_ref().is_none_or(|selected| selected == group)
-    }
-
-    /// Returns whether a selected config is deleted if it did not exist at the target.
-    pub fn deletes(&self, name: [&str; 3]) -> bool {
-        self.prunes && !is_published_by_dubbo(name)
     }
 
     /// Returns the report for a selected config whose kind is not restored.
@@ -116,6 +111,8 @@ pub(crate) struct RestorePlan {
     pub(crate) unknown: Vec<(GroupKey, UnknownReason)>,
     /// The configs that did not exist at the target, and are kept.
     pub(crate) created_later: Vec<GroupKey>,
+    /// The configs that differ from the target, and are kept because Dubbo publishes them.
+    pub(crate) dubbo: Vec<GroupKey>,
     pub(crate) unchanged: usize,
     /// Whether the caller may not read some configs in the namespaces that it has access to.
     pub(crate) omits_unreadable: bool,
@@ -168,11 +165,20 @@ impl RestorePlan {
         past: PastVersion,
         scope: &RestoreScope,
     ) {
+        if let Some(current) = current.filter(|it| is_dubbo_data(key, it)) {
+            if past.content() == Some(current.content()) {
+                return self.unchanged += 1;
+            }
+            if matches!(past, PastVersion::Absent) {
+                self.created_later.push(key.clone());
+            }
+            return self.dubbo.push(key.clone());
+        }
         let (past, history_id) = match past {
             PastVersion::Current(_) => return self.unchanged += 1,
             PastVersion::Unknown(reason) => return self.unknown.push((key.clone(), reason)),
             PastVersion::Absent if current.is_none() => return,
-            PastVersion::Absent if !scope.deletes(key.parts()) => {
+            PastVersion::Absent if !scope.prunes => {
                 return self.created_later.push(key.clone());
             }
             PastVersion::Absent => (None, None),

@@ -108,6 +108,7 @@ fn render(plan: RestorePlan, cluster_id: Option<HexId>) -> RestorePlanReport {
         changes: changes.map(|(key, change)| RestoreRow { name: (&key).into(), change }).collect(),
         unknown: unknown.map(|(key, reason)| UnknownRow { name: (&key).into(), reason }).collect(),
         created_later: plan.created_later.iter().map(Into::into).collect(),
+        dubbo: plan.dubbo.iter().map(Into::into).collect(),
         unchanged: plan.unchanged,
         omissions: plan.omissions,
         cluster_id,

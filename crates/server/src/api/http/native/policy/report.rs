@@ -16,6 +16,7 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::plan::findings::policy_warnings;
 use crate::domain::policy::applicable::ApplicablePolicy;
 use crate::domain::policy::document::PolicyDocument;
+use crate::domain::policy::dubbo_exemption::check_level;
 use crate::domain::policy::ended_periods::FreezePeriod;
 use crate::domain::policy::freeze_end;
 use crate::domain::policy::parser::parse_new;
@@ -161,7 +162,8 @@ impl DraftReport {
         let now_ms = node.date().0;
         let current = NamespacePolicy::at(snapshot, namespace.as_str());
         let approvals = current.approvals_to_publish(draft, now_ms);
-        match parse_new(draft) {
+        let supported = |it: PolicyDocument| check_level(&it, node.feature_level()).map(|()| it);
+        match parse_new(draft).and_then(supported) {
             Ok(document) => {
                 let warnings = policy_warnings(snapshot, caller, namespace, &document);
                 // The result depends on the names of configs, so report it only to callers who could

@@ -12,7 +12,6 @@ use quorate::api::native_types::reach::ReachDraft;
 use quorate::api::native_types::restore::{RestorePart, RestorePlanReport, RestoreRow};
 use quorate::codec::date::iso8601;
 use quorate::domain::config::atomic_changes::MAX_PARTS;
-use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::omissions::OmissionReason;
 use quorate::domain::config::restore::MAX_BATCH_BYTES;
 use quorate::domain::config::restore::past_state::{RestoreTarget, UnknownReason};
@@ -217,11 +216,13 @@ impl ConfigRestoreArgs {
     ) -> OpenRollouts {
         let changed = changed_names(report);
         let kept: BTreeSet<_> = report.created_later.iter().map(ResourceName::from).collect();
+        let dubbo = dubbo_names(report);
         open.within(|name, operation| {
-            let is_selected =
-                scope.selects(name.parts()) && scope.exclusion(name.parts()).is_none();
+            let is_selected = scope.selects(name.parts())
+                && scope.exclusion(name.parts()).is_none()
+                && !dubbo.contains(name);
             let is_later = operation == PlannedOperation::Create || kept.contains(name);
-            changed.contains(name) || is_selected && (scope.deletes(name.parts()) || !is_later)
+            changed.contains(name) || is_selected && (scope.prunes || !is_later)
         })
     }
 
@@ -284,9 +285,9 @@ impl ConfigRestoreArgs {
                 ctx.command(&format!("config diff NAME --revision {revision}"))
             ));
         }
-        let (dubbo, others): (Vec<_>, Vec<_>) =
-            report.created_later.iter().partition(|name| is_published_by_dubbo(name.parts()));
-        for name in others.into_iter().map(ResourceName::from) {
+        let dubbo = dubbo_names(report);
+        let created_later = report.created_later.iter().map(ResourceName::from);
+        for name in created_later.filter(|name| !dubbo.contains(name)) {
             print(&format!("! {name} was created later; pass --prune to delete it\n"));
         }
         print(&omissions::dubbo_line(dubbo.len()));
@@ -330,6 +331,10 @@ impl ConfigRestoreArgs {
 
 fn changed_names(report: &RestorePlanReport) -> BTreeSet<ResourceName> {
     report.changes.iter().map(|row| ResourceName::from(&row.name)).collect()
+}
+
+fn dubbo_names(report: &RestorePlanReport) -> BTreeSet<ResourceName> {
+    report.dubbo.iter().map(ResourceName::from).collect()
 }
 
 async fn diff(

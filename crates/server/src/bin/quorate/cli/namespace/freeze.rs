@@ -19,7 +19,8 @@ use crate::terminal::output::escape_control_chars;
 #[command(
     after_help = "The freeze is stored in the configuration QUORATE/policy.json and applies to the \
         rules that have \"freeze\": true. A namespace without a policy gets one that freezes all of \
-        its configurations. To end a freeze early, use `quorate namespace unfreeze`.",
+        its configurations, except the data that Dubbo publishes. To end a freeze early, use \
+        `quorate namespace unfreeze`.",
     group = ArgGroup::new("end").args(["until", "duration", "weekly"]).required(true)
 )]
 pub(crate) struct FreezeArgs {
@@ -65,10 +66,7 @@ impl FreezeArgs {
             parts.iter().filter_map(|(word, it)| Some(format!("{word}{}", it.as_ref()?))).collect();
         let mut message = format!("froze namespace {id}{period} at revision {}\n", result.revision);
         if result.created_policy {
-            message.push_str(&format!(
-                "created {id}/QUORATE/policy.json; the freeze also blocks configurations that \
-                 applications publish, such as Dubbo metadata\n"
-            ));
+            message.push_str(&format!("created {id}/QUORATE/policy.json\n"));
         }
         for exemption in &result.exemptions {
             message.push_str(&escape_control_chars(&format!("not frozen: {exemption}\n")));

@@ -19,6 +19,7 @@ use quorate::domain::config::restore::past_state::{
 use quorate::domain::config::restore::plan::{RestoreChange, RestoreScope, invalid_version};
 use quorate::domain::config::restore::version::RestoredVersion;
 use quorate::domain::operation::config_kind::ConfigKind;
+use quorate::domain::operation::dubbo::{has_dubbo_name, is_published_by_dubbo};
 use quorate_core::content::Md5;
 use quorate_core::key::{GroupKey, PUBLIC_NAMESPACE};
 use quorate_core::store::State;
@@ -208,26 +209,58 @@ async fn compare(
     };
     let mut plan = LoadedPlan { report, ..LoadedPlan::default() };
     let rows = current_rows(ctx).await?;
+    let dubbo = dubbo_keys(ctx, &rows, scope).await?;
     let mut keys = past.keys(scope.namespace.as_ref());
     keys.extend(rows.keys());
     let mut differing = Vec::new();
     for key in keys.into_iter().filter(|key| scope.selects(key.parts())) {
         let row = rows.get(key);
         let version = past.version(key);
-        if let Some(omission) = scope.exclusion(key.parts()) {
+        let differs = || {
             let md5 = version.content().map(|content| Md5::compute(&content).to_string());
-            let differs = md5.as_ref() != row.and_then(|row| row.md5.as_ref());
-            plan.report.omissions.extend(differs.then_some(omission));
+            md5.as_ref() != row.and_then(|row| row.md5.as_ref())
+        };
+        if let Some(omission) = scope.exclusion(key.parts()) {
+            plan.report.omissions.extend(differs().then_some(omission));
         } else if row.is_some_and(|row| !row.is_readable()) {
             plan.report.omits_unreadable = true;
-        } else {
+        } else if !dubbo.contains(key) {
             differing.extend(plan.classify(key, row, version, scope));
+        } else if differs() {
+            plan.report.dubbo.push(key.into());
+            let is_later = matches!(version, PastVersion::Absent);
+            plan.report.created_later.extend(is_later.then(|| ConfigName::from(key)));
+        } else {
+            plan.report.unchanged += 1;
         }
     }
     plan.add(ctx, differing).await?;
     add_secrets(ctx, state, &plan).await?;
     plan.add_leftovers(ctx, &past, &rows, scope).await?;
     Ok(plan)
+}
+
+/// Returns the selected configurations whose current content Dubbo has published.
+async fn dubbo_keys(
+    ctx: &CommandContext,
+    rows: &CurrentRows,
+    scope: &RestoreScope,
+) -> Result<BTreeSet<GroupKey>> {
+    let candidates = rows.iter().filter(|(key, row)| {
+        scope.selects(key.parts()) && has_dubbo_name(key.parts()) && row.is_readable()
+    });
+    let keys: Vec<_> = candidates.map(|(key, _)| key).collect();
+    let names: Vec<_> = keys.iter().copied().map(name_of).collect();
+    let read = ctx.read_latest(&names).await?;
+    let is_published = |key: &&GroupKey| {
+        let content = read.get(&name_of(key)).and_then(CurrentConfig::content);
+        content.is_some_and(|it| is_published_by_dubbo(key.parts(), it))
+    };
+    Ok(keys.into_iter().filter(is_published).cloned().collect())
+}
+
+fn name_of(key: &GroupKey) -> ResourceName {
+    ResourceName::new(key.namespace(), key.group(), key.data_id())
 }
 
 impl LoadedPlan {
@@ -352,7 +385,7 @@ impl LoadedPlan {
                 return None;
             }
             PastVersion::Absent if row.is_none() => return None,
-            PastVersion::Absent if !scope.deletes(key.parts()) => {
+            PastVersion::Absent if !scope.prunes => {
                 report.created_later.push(key.into());
                 return None;
             }
@@ -373,8 +406,6 @@ impl LoadedPlan {
 
     /// Reads the current versions in batches, and adds the changes.
     async fn add(&mut self, ctx: &CommandContext, configs: Vec<DifferingConfig>) -> Result<()> {
-        let name_of =
-            |key: &GroupKey| ResourceName::new(key.namespace(), key.group(), key.data_id());
         let existing = configs.iter().filter(|it| it.revision > 0).map(|it| name_of(&it.key));
         // If a configuration changes after it was listed, the server rejects the listed revision.
         let mut read = ctx.read_latest(&existing.collect::<Vec<_>>()).await?;

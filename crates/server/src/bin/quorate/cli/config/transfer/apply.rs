@@ -10,10 +10,10 @@ use quorate::api::native_types::config::ConfigSummary;
 use quorate::api::native_types::plan::{DiffScope, PlanReport};
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
-use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::masking::is_rules_key;
 use quorate::domain::config::omissions::{STAYS_ACTIVE, mark_withdrawn};
 use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
+use quorate::domain::operation::dubbo::has_dubbo_name;
 use quorate::domain::operation::registry_document::RegistryDocument;
 use quorate::domain::rollout::record::PlannedOperation;
 
@@ -243,7 +243,7 @@ impl ConfigUpload {
 
     /// Returns whether a file only creates its configuration, whose content then belongs to Dubbo.
     fn only_creates(&self, name: &ResourceName) -> bool {
-        matches!(self.mode, ApplyMode::Apply { .. }) && is_published_by_dubbo(name.parts())
+        matches!(self.mode, ApplyMode::Apply { .. }) && has_dubbo_name(name.parts())
     }
 
     /// Returns whether `--prune` would delete a configuration with this name if it had no file.
@@ -252,7 +252,7 @@ impl ConfigUpload {
             && (input.layout == Layout::Tree || name.group == self.names.group())
             && can_be_file(name)
             && !input.unmanaged.contains(name)
-            && !is_published_by_dubbo(name.parts())
+            && !has_dubbo_name(name.parts())
             && ConfigKind::by_name(name.parts()).exclusion(BulkOperation::Prune).is_none()
     }
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use quorate::api::native_types::config::ConfigSummary;
 use quorate::api::native_types::plan::{PlanReport, PlannedAction};
-use quorate::domain::config::dubbo::is_published_by_dubbo;
 use quorate::domain::config::omissions::{Omission, OmissionReason};
 use quorate::domain::operation::config_kind::BulkOperation;
+use quorate::domain::operation::dubbo::has_dubbo_name;
 use serde::Serialize;
 
 use super::base::{BaseCheck, Conflict};
@@ -149,7 +149,7 @@ impl ApplyPlan {
             if input.unmanaged.contains(&name) {
                 continue;
             }
-            if is_published_by_dubbo(name.parts()) {
+            if has_dubbo_name(name.parts()) {
                 self.leave_to_dubbo(&name);
                 continue;
             }

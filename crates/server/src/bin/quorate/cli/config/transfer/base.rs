@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::{HistoryOperation, HistoryRow};
 use quorate::codec::date::iso8601;
-use quorate::domain::config::dubbo::is_published_by_dubbo;
+use quorate::domain::operation::dubbo::has_dubbo_name;
 
 use super::content::{is_redelivered, matches_stored};
 use super::directory::{Folder, NoConfigFiles};
@@ -117,7 +117,7 @@ impl BaseCheck<'_> {
                 AbortStage::Done => is_absent,
             };
         // Dubbo deletes the metadata of its old revisions.
-        let is_from_dubbo = is_absent && is_published_by_dubbo(name.parts());
+        let is_from_dubbo = is_absent && has_dubbo_name(name.parts());
         let new = self.new.configs.get(name);
         !is_from_rollout && !is_from_dubbo && !self.base.matches(name, live, new)
     }

@@ -40,7 +40,7 @@ use quorate_raft::node::Node;
 
 pub(crate) use self::authorization::ai::{AGENT_ENDPOINTS_GROUP, AiName, MCP_ENDPOINTS_GROUP};
 pub(crate) use self::authorization::authorized::{
-    ActionMarker, Administer, Allowed, Masked, Preview, Read, Resource, Review, Write,
+    ActionMarker, Administer, Allowed, Masked, Preview, Read, Resource, Review, Submit, Write,
 };
 pub(crate) use self::authorization::caller::{
     Caller, MAX_AUTHOR_UNITS, RequestOrigin, RequiredAccess,

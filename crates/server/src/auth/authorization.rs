@@ -4,6 +4,7 @@
 //! - [`account`]: the current permissions of a user who is not making a request.
 //! - [`ai`]: permissions on MCP servers, agents and their endpoints.
 //! - [`masked_read`]: the permission to read configs with their secrets masked.
+//! - [`proposal`]: the permission to request a rollout.
 //! - [`reviewer`]: the two-person rule.
 //! - [`scope`]: whether a caller may read every config of a namespace or group.
 
@@ -12,5 +13,6 @@ pub(super) mod ai;
 pub(super) mod authorized;
 pub(super) mod caller;
 pub(super) mod masked_read;
+mod proposal;
 pub(crate) mod reviewer;
 mod scope;

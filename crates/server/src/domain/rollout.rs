@@ -12,6 +12,7 @@
 //! - [`controller`], [`starter`], [`driver`], [`decision_context`]: the leader's background task.
 //! - [`access`], [`affected`]: the current permissions of authors and reviewers, and the rollouts
 //!   that a change of access or of a policy would affect.
+//! - [`proposal`]: the changes to the group `QUORATE` that a user without `a` may request.
 //! - [`client_addresses`], [`address_phrase`]: the addresses that a masked reader does not see.
 //! - [`origin`]: the rollout that made a change in the history.
 //! - [`undo`]: the rollout whose revert can stand in for a rollback.
@@ -38,6 +39,7 @@ pub(crate) mod gates;
 pub(crate) mod open;
 pub(crate) mod origin;
 pub mod progress;
+pub(crate) mod proposal;
 pub mod query;
 pub mod record;
 pub(crate) mod recovery;

@@ -38,6 +38,10 @@ pub(crate) struct Masked;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Preview;
 
+/// Marker type for a request for a rollout. Write access includes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Submit;
+
 /// A marker type for an [`Action`].
 pub(crate) trait ActionMarker {
     const ACTION: Action;
@@ -114,6 +118,12 @@ impl<A, K> Allowed<A, K> {
 
     pub(crate) fn into_key(self) -> K {
         self.key
+    }
+}
+
+impl<K> From<Allowed<Write, K>> for Allowed<Submit, K> {
+    fn from(allowed: Allowed<Write, K>) -> Self {
+        Self::new(allowed.key)
     }
 }
 

@@ -11,9 +11,10 @@ use crate::domain::config::masking::rejection::without_details;
 use crate::domain::config::propose::rehearse;
 use crate::domain::config::{atomic_changes, capacity};
 use crate::domain::operation::error::{ExceededCapacity, OperationError, Subject};
-use crate::domain::operation::policy_violation::ActiveFreeze;
+use crate::domain::operation::policy_violation::{ActiveFreeze, DirectWrite, PolicyViolation};
 use crate::domain::policy::enforce::{PolicyOverride, check_change};
 use crate::domain::policy::stored::NamespacePolicy;
+use crate::domain::rollout::proposal::approvals_to_propose;
 
 /// An error that a write would get.
 #[derive(Debug)]
@@ -114,6 +115,19 @@ impl Planner<'_> {
             let checked = capacity::check(self.node, &capacity::parts(slice::from_ref(item))).await;
             found.extend(checked.err().filter(is_size).map(|error| PredictedError { part, error }));
         }
+    }
+
+    /// Returns the need for approval of each change that the caller may make only as a proposal.
+    pub(crate) fn proposals(&self) -> Vec<PredictedError> {
+        let proposal = |(part, item): (u64, &ChangeItem)| {
+            let approvals = approvals_to_propose(&self.state, self.caller, item.key())?;
+            let key = item.key().clone();
+            let violation =
+                PolicyViolation::ApprovalRequired { key, approvals, write: DirectWrite::Config };
+            let error = OperationError::Policy { part, violation: Box::new(violation) };
+            Some(PredictedError { part, error })
+        };
+        (1..).zip(&self.items).filter_map(proposal).collect()
     }
 
     /// Returns what the policies require of a rollout with these changes.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_core::key::NamespaceId;
+use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::kv::{KvOp, Mutation, Precondition};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
@@ -15,14 +15,15 @@ use super::progress::RolloutState;
 use super::record::{Approval, Rollout};
 use super::storage::RolloutPhase;
 use crate::auth::authorization::reviewer::Person;
-use crate::auth::{Action, AiName};
+use crate::auth::{Action, AiName, Caller};
 
 /// Maximum number of access records that a write expects to be unchanged. Users come before roles.
 const MAX_PRECONDITIONS: usize = 1000;
 
-/// Returns the revision that created a pending rollout. That of a dry run is the current one.
+/// Returns a revision at which the author's account existed: the one that created a pending rollout,
+/// or started an active one. That of a dry run is the current one.
 fn submitted_at(state: &State, rollout: &Rollout) -> Revision {
-    let entry = state.kv_entry(&RolloutPhase::Pending.key(rollout.id));
+    let entry = state.kv_entry(&RolloutPhase::from_state(rollout.progress.state).key(rollout.id));
     entry.map_or(state.header().revision, |entry| entry.create_revision)
 }
 
@@ -47,8 +48,55 @@ pub(crate) fn is_author_permitted(state: &State, rollout: &Rollout) -> bool {
         NamespaceId::parse(&rollout.namespace)
             .is_ok_and(|namespace| author.can_write(&AiName::new(namespace, name)))
     };
-    rollout.registry_name.as_ref().is_some_and(writes_name)
-        || rollout.keys().iter().all(|key| author.can_write(key))
+    rollout.registry_name.as_ref().is_some_and(writes_name) || may_submit(&author, rollout)
+}
+
+fn may_submit(caller: &Caller, rollout: &Rollout) -> bool {
+    let may_change = |key: &GroupKey| {
+        caller.can_write(key) || rollout.is_proposal && caller.has_read_and_write(key)
+    };
+    rollout.keys().iter().all(may_change)
+}
+
+/// Returns whether the caller is the author of a proposal, and could still submit it.
+pub(super) fn is_own_proposal(state: &State, rollout: &Rollout, caller: &Caller) -> bool {
+    let is_caller = |author: &Person| {
+        caller.person().is_some_and(|person| person.id == author.id)
+            && !author.is_removed(state, submitted_at(state, rollout))
+    };
+    rollout.is_proposal
+        && rollout.person.as_ref().is_some_and(is_caller)
+        && may_submit(caller, rollout)
+}
+
+/// Returns the counted approvals of a pending proposal whose reviewers had `a` when they approved
+/// and, if they are local users, still have it.
+pub(super) fn administrator_approvals<'a>(
+    state: &State,
+    rollout: &'a Rollout,
+) -> Vec<&'a Approval> {
+    let written = written_at(state, rollout);
+    let mut approvals = counted_approvals(state, rollout);
+    approvals.retain(|it| {
+        it.is_by_administrator
+            && rollout.is_administered_by(&it.person.current_caller(state, written))
+    });
+    approvals
+}
+
+/// Returns whether a pending rollout is a proposal that no reviewer with `a` has approved.
+pub(crate) fn lacks_administrator(state: &State, rollout: &Rollout) -> bool {
+    rollout.is_proposal && administrator_approvals(state, rollout).is_empty()
+}
+
+/// Returns the number of approvals that a pending rollout needs if the policy requires `by_policy`.
+/// Until a reviewer with `a` has approved a proposal, it needs one more than it has.
+pub(super) fn needed_approvals(state: &State, rollout: &Rollout, by_policy: u32) -> u32 {
+    if !lacks_administrator(state, rollout) {
+        return by_policy.max(u32::from(rollout.is_proposal));
+    }
+    let given = u32::try_from(counted_approvals(state, rollout).len()).unwrap_or(u32::MAX);
+    by_policy.max(given.saturating_add(1))
 }
 
 /// Returns the approvals that count. While a rollout is pending, their reviewers must still be able
@@ -138,7 +186,11 @@ mod tests {
         Rollout {
             namespace: "dev".to_owned(),
             changes: vec![change],
-            approvals: vec![Approval { person: person.clone(), time: 0 }],
+            approvals: vec![Approval {
+                person: person.clone(),
+                time: 0,
+                is_by_administrator: false,
+            }],
             person: Some(person),
             ..Rollout::default()
         }
@@ -175,6 +227,31 @@ mod tests {
             let rollout = rollout(id, name, "G");
             assert!(is_author_permitted(&state, &rollout), "{id}");
             assert_eq!(counted_approvals(&state, &rollout).len(), 1, "{id}");
+        }
+    }
+
+    #[test]
+    fn proposal_needs_reviewer_who_had_and_has_administer_action() {
+        const LOCAL: [&str; 2] = ["user ada", "ada"];
+        const LDAP: [&str; 2] = ["user ada", "staff Ada"];
+        const OIDC: [&str; 2] = ["oidc https://id.example 7", "staff 7"];
+        for ([id, name], is_by_administrator, actions_now, expected) in [
+            (LOCAL, true, "rva", [1, 1, 3]),
+            (LOCAL, true, "rv", [2, 2, 3]),
+            (LOCAL, true, "ra", [1, 1, 3]),
+            (LOCAL, false, "rva", [2, 2, 3]),
+            (LDAP, true, "r", [1, 1, 3]),
+            (LDAP, false, "rva", [2, 2, 3]),
+            (OIDC, true, "r", [1, 1, 3]),
+            (OIDC, false, "rva", [2, 2, 3]),
+        ] {
+            let state = with_permission("dev:*:*", actions_now);
+            let mut proposal = Rollout { is_proposal: true, ..rollout(id, name, "QUORATE") };
+            proposal.approvals[0].is_by_administrator = is_by_administrator;
+            let needed = [0, 1, 3].map(|by_policy| needed_approvals(&state, &proposal, by_policy));
+            assert_eq!(needed, expected, "{name} {is_by_administrator} {actions_now}");
+            let ordinary = Rollout { is_proposal: false, ..proposal };
+            assert_eq!(needed_approvals(&state, &ordinary, 0), 0);
         }
     }
 

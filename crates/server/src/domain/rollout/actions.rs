@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::access::counted_approvals;
+use super::access::{counted_approvals, is_own_proposal};
 use super::decision::StartDecision;
 use super::decision_context::{decision_context, outdated_reason, start_decision};
 use super::error::RolloutError;
@@ -125,7 +125,13 @@ impl<'c> ActionContext<'c> {
     pub(super) fn is_permitted(self, action: RolloutAction, rollout: &Rollout) -> bool {
         let permission = self.permission(action, rollout);
         rollout.is_granted_by_name(self.caller, permission)
+            || self.withdraws_proposal(action, rollout)
             || rollout.keys().iter().all(|key| self.caller.can(key, permission))
+    }
+
+    /// Returns whether the action is the only one that the author of a proposal may take without `a`.
+    fn withdraws_proposal(self, action: RolloutAction, rollout: &Rollout) -> bool {
+        action == RolloutAction::Abort && is_own_proposal(self.state, rollout, self.caller)
     }
 
     /// Returns whether a pending rollout waits only for its external gates.
@@ -158,7 +164,9 @@ impl<'c> ActionContext<'c> {
     fn authorize(self, action: RolloutAction, rollout: &Rollout) -> Result<(), RolloutError> {
         let permission = self.permission(action, rollout);
         let keys = rollout.keys();
-        if rollout.is_granted_by_name(self.caller, permission) {
+        if rollout.is_granted_by_name(self.caller, permission)
+            || self.withdraws_proposal(action, rollout)
+        {
             return Ok(());
         }
         if permission == Action::Review {
@@ -200,7 +208,14 @@ impl<'c> ActionContext<'c> {
             RolloutAction::Approve => {
                 let person = self.caller.as_reviewer(rollout.person.as_ref())?;
                 let counted = counted_approvals(self.state, rollout);
-                if counted.iter().any(|approval| approval.person.id == person.id) {
+                let is_by_administrator = rollout.is_proposal
+                    && state == RolloutState::Pending
+                    && rollout.is_administered_by(self.caller);
+                // A reviewer who has gained `a` since approving can approve again.
+                let is_repeated = |it: &&Approval| {
+                    it.person.id == person.id && (it.is_by_administrator || !is_by_administrator)
+                };
+                if counted.iter().any(is_repeated) {
                     return Ok(None);
                 }
                 if state != RolloutState::Pending {
@@ -212,7 +227,8 @@ impl<'c> ActionContext<'c> {
                 if rollout.approvals.len() >= MAX_APPROVALS {
                     return Err(reject(format!("it already has {MAX_APPROVALS} approvals")));
                 }
-                update.approval = Some(Approval { person, time: context.date });
+                update.approval =
+                    Some(Approval { person, time: context.date, is_by_administrator });
                 update.record_transition("approved", "approved", source.note.clone());
                 return Ok(Some(update));
             }

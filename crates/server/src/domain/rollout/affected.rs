@@ -7,7 +7,10 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
-use super::access::{counted_approvals, is_author_permitted};
+use super::access::{
+    administrator_approvals, counted_approvals, is_author_permitted, lacks_administrator,
+    needed_approvals,
+};
 use super::decision_context::{key_conflict, policy_conflict};
 use super::progress::{PauseReason, RolloutState};
 use super::record::Rollout;
@@ -50,7 +53,11 @@ pub(crate) fn by_access_change(before: &State, after: &State, caller: &Caller) -
     for StoredRollout { rollout, .. } in RolloutPhase::Pending.rollouts(before) {
         let is_stopped =
             !is_author_permitted(after, &rollout) && is_author_permitted(before, &rollout);
-        let kept = counted_approvals(after, &rollout);
+        let mut kept = counted_approvals(after, &rollout);
+        if lacks_administrator(after, &rollout) {
+            let demoted = administrator_approvals(before, &rollout);
+            kept.retain(|it| !demoted.contains(it));
+        }
         let lost = counted_approvals(before, &rollout).into_iter().filter(|it| !kept.contains(it));
         let lost_approvals: Vec<_> = lost.map(|it| it.person.name.clone()).collect();
         if !is_stopped && lost_approvals.is_empty() {
@@ -203,7 +210,8 @@ impl PolicyChange<'_> {
         }
         let required = |policy: &NamespacePolicy| {
             let required = policy.requirements(&keys, due_ms);
-            required.map_or(rollout.required_approvals, |it| it.approvals) as usize
+            let by_policy = required.map_or(rollout.required_approvals, |it| it.approvals);
+            needed_approvals(self.state, rollout, by_policy) as usize
         };
         let old = required(&self.before);
         let new = required(&self.after);

@@ -15,12 +15,13 @@ use tokio::time::Instant;
 
 use super::error::RolloutError;
 use super::progress::RolloutProgress;
+use super::proposal::{self, PROPOSAL_NOTICE};
 use super::record::{PlannedChange, PlannedOperation, Rollout, TimelineEntry};
 use super::storage::{self, RolloutPhase, StoredRollout};
 use super::update::{expected_policy, record_event};
 use super::{admission, open, warnings};
 use crate::auth::authorization::reviewer::{Person, ReviewError};
-use crate::auth::{Allowed, Caller, Write};
+use crate::auth::{Allowed, Caller, Submit};
 use crate::codec::date::iso8601;
 use crate::codec::excerpt::excerpt;
 use crate::domain::config::applied::{self, AppliedWrite};
@@ -65,7 +66,7 @@ pub(crate) enum StrategyChoice {
 #[derive(Debug)]
 pub(crate) struct NewRollout {
     /// The changes, each to a different config.
-    pub(crate) items: Allowed<Write, Vec<ChangeItem>>,
+    pub(crate) items: Allowed<Submit, Vec<ChangeItem>>,
     /// The MCP server or agent whose documents the registry has put into `items`.
     pub(crate) registry_name: Option<String>,
     /// The revisions that configs must have now.
@@ -122,6 +123,8 @@ pub(super) async fn create_ending(
     applied::require_level(node, request.applied.len(), deadline).await?;
     // The base revisions must include every write that was acknowledged before this request.
     node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+    let is_proposal = proposal::check(&node.store().snapshot(), caller, &request.items)
+        .map_err(RolloutError::Denied)?;
     let started = Instant::now();
     let mut items = Vec::clone(&request.items);
     for item in &mut items {
@@ -142,6 +145,7 @@ pub(super) async fn create_ending(
         rollout.rolled_back_before = attempts.rolled_back;
         rollout.rejected_before.clone_from(&attempts.rejected);
         rollout.ended_periods = periods.to_vec();
+        rollout.is_proposal = is_proposal;
         if let Some(earlier) = find_earlier(state, &rollout)? {
             return Ok((None, (earlier, false)));
         }
@@ -425,12 +429,13 @@ fn store(state: &State, rollout: &mut Rollout, contents: Bytes) -> Command {
     rollout.id = id;
     let name = rollout.progress.state.as_str();
     let warning = rollout.resubmission().map(|it| format!("Warning: {it}. ")).unwrap_or_default();
+    let notice = if rollout.is_proposal { format!("{PROPOSAL_NOTICE}. ") } else { String::new() };
     let entry = TimelineEntry {
         time: rollout.created,
         event: name.to_owned(),
         user: rollout.author.clone(),
         step: None,
-        message: (warning + &rollout.reason).trim_end().to_owned(),
+        message: (warning + &notice + &rollout.reason).trim_end().to_owned(),
     };
     let event = record_event(rollout, entry, name);
     let contents = KvOp {

@@ -6,7 +6,7 @@ use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-use super::access::{counted_approvals, is_author_permitted};
+use super::access::{counted_approvals, is_author_permitted, needed_approvals};
 use super::decision::{
     DecisionContext, MAX_ACTIVE, MAX_CLUSTER_ACTIVE, StartConditions, StartDecision, decide_start,
 };
@@ -37,7 +37,8 @@ pub(crate) fn required_approvals(state: &State, rollout: &Rollout) -> u32 {
     let policy = NamespacePolicy::load(state, &rollout.namespace);
     let requirements = policy.requirements(&rollout.keys(), rollout.updated);
     // If the policy fails, the rollout ends as conflicted instead of starting.
-    requirements.map_or(rollout.required_approvals, |it| it.approvals)
+    let by_policy = requirements.map_or(rollout.required_approvals, |it| it.approvals);
+    needed_approvals(state, rollout, by_policy)
 }
 
 /// Decides whether a pending rollout starts now.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::gates::report::GateResult;
 use super::progress::RolloutProgress;
 use crate::auth::authorization::reviewer::Person;
+use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, AiName, Caller};
 use crate::domain::config::applied::AppliedWrite;
 use crate::domain::policy::ended_periods::FreezePeriod;
@@ -28,6 +29,9 @@ pub(crate) struct Rollout {
     pub(crate) author: String,
     /// The author's account, if the author had one.
     pub(crate) person: Option<Person>,
+    /// Whether the author lacked `a` on a changed config in the group `QUORATE` at the submission.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_proposal: bool,
     pub(crate) reason: String,
     pub(crate) request_id: Option<String>,
     /// A digest of the changes, to recognize a repeated request. It is never shown.
@@ -131,6 +135,9 @@ pub enum PlannedOperation {
 pub(crate) struct Approval {
     pub(crate) person: Person,
     pub(crate) time: u64,
+    /// Whether [`Rollout::is_administered_by`] held for the reviewer's credential. Only in a proposal.
+    #[serde(default, rename = "byAdministrator", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_by_administrator: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -241,6 +248,12 @@ impl Rollout {
             let name = AiName::new(namespace, name);
             caller.can(&name, Action::Read) && caller.can(&name, action)
         })
+    }
+
+    /// Returns whether the caller has `a` on all of the rollout's configs in the group `QUORATE`.
+    pub(crate) fn is_administered_by(&self, caller: &Caller) -> bool {
+        let is_rules = |key: &&GroupKey| key.group() == RULES_GROUP;
+        self.keys().iter().filter(is_rules).all(|key| caller.can(key, Action::Administer))
     }
 
     /// Returns whether a list response may include the rollout for the caller.

@@ -191,7 +191,7 @@ fn new_rollout(
     // An approval after the last period would end nothing.
     let last_end = ended.periods.iter().map(|it| it.until).max();
     Ok(NewRollout {
-        items: caller.authorize_all(changes).map_err(RolloutError::Denied)?,
+        items: caller.authorize_all::<Write, _>(changes).map_err(RolloutError::Denied)?.into(),
         registry_name: None,
         expected,
         applied: Vec::new(),

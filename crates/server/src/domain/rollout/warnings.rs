@@ -9,6 +9,7 @@ use quorate_raft::node::Node;
 
 use super::affected;
 use super::progress::RolloutState;
+use super::proposal::PROPOSAL_NOTICE;
 use super::record::Rollout;
 use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::{Action, Caller, Read};
@@ -40,7 +41,11 @@ pub(super) async fn collect(
         listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
     let warnings = warnings.chain(rejections(caller, rollout));
     let typos = rollout.strategy.gates.iter().filter_map(mistyped_placeholder);
-    warnings.chain(typos).chain(affected::by_pending(node, caller, rollout, items)).collect()
+    // A stored rollout has the notice in its timeline, and in the reason for its wait.
+    let is_dry_run = rollout.id == 0;
+    let notice = (rollout.is_proposal && is_dry_run).then(|| PROPOSAL_NOTICE.to_owned());
+    let effects = affected::by_pending(node, caller, rollout, items);
+    warnings.chain(typos).chain(notice).chain(effects).collect()
 }
 
 /// Returns the warnings for the reviewers of a pending rollout.

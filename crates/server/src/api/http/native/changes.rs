@@ -129,6 +129,7 @@ pub(crate) async fn apply(mut request: NativeRequest) -> NativeResult<Json<Chang
             expected,
             emergency,
             ends_freeze,
+            allows_proposal: true,
             author,
             ..PlanRequest::default()
         };

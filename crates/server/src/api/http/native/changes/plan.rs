@@ -38,6 +38,8 @@ pub(crate) struct PlanRequest {
     /// Whether the changes skip the policy and validation, like a rollout's revert.
     pub(crate) is_recovery: bool,
     pub(crate) request_approval: bool,
+    /// Whether the caller could send the same changes to `/rollouts`, which accepts a proposal.
+    pub(crate) allows_proposal: bool,
     pub(crate) author: WriteSource,
 }
 
@@ -91,9 +93,15 @@ pub(crate) async fn respond(
     let described = planner.describe(options, &auditor, app.deadline()).await;
     let (changes, silent_nodes) = described.map_err(|it| failed(&it))?;
     let versions = planner.versions();
+    let allows_proposal = real.allows_proposal && real.emergency.is_none();
+    let proposals = if allows_proposal { planner.proposals() } else { Vec::new() };
+    let mut proposals: Vec<_> = proposals.into_iter().map(predicted_refusal).collect();
+    // For a proposal, the next step is a request for approval, and not a wider permission.
+    let mut denied = denials(request, items, real.emergency.is_some());
+    denied.retain(|denial| proposals.iter().all(|it| it.change != denial.change));
     let mut plan = PlanReport {
         changes,
-        refusals: denials(request, items, real.emergency.is_some()),
+        refusals: denied,
         policy: None,
         expected: versions.map(|(key, it)| ExpectedVersion::new(key.into(), it)).collect(),
         silent_nodes,
@@ -110,6 +118,9 @@ pub(crate) async fn respond(
         result.warnings = affected::by_changes(&app.node, caller, items);
     }
     let mut refusals = direct_refusals(request, &planner, &real, is_permitted).await?;
+    // The policy blocks most of them for every caller, but not a change that only adds a freeze.
+    proposals.retain(|new| !refusals.iter().any(|it| it.is_policy && it.change == new.change));
+    refusals.extend(proposals);
     plan.policy = refusals.iter().find(|it| it.is_policy).map(|it| verdict(request, &planner, it));
     if real.request_approval {
         refusals.retain(|it| !it.is_policy);
@@ -168,12 +179,15 @@ async fn direct_refusals(
         is_recovery: real.is_recovery,
     };
     let errors = planner.refusals(real.expected.clone(), exceptions, request.app.deadline()).await;
-    let render = |PredictedError { part, error }| PlanRefusal {
+    Ok(errors.map_err(|it| failed(&it))?.into_iter().map(predicted_refusal).collect())
+}
+
+fn predicted_refusal(PredictedError { part, error }: PredictedError) -> PlanRefusal {
+    PlanRefusal {
         change: usize::try_from(part).ok().filter(|part| *part > 0),
         is_policy: matches!(error, OperationError::Policy { .. }),
         ..refusal(&change_failed(&error))
-    };
-    Ok(errors.map_err(|it| failed(&it))?.into_iter().map(render).collect())
+    }
 }
 
 fn verdict(request: &NativeRequest, planner: &Planner<'_>, reason: &PlanRefusal) -> PolicyVerdict {
@@ -198,7 +212,7 @@ async fn rehearse_approval(
 ) -> NativeResult<Result<ChangesResult, PlanRefusal>> {
     let unreadable = UnreadableParts::of(request.caller(), items);
     let approval = ApprovalRequest {
-        items: request.caller().authorize_all(items.to_vec())?,
+        items: request.caller().authorize_submission(items.to_vec())?,
         expected: real.expected.clone(),
         author: real.author.clone(),
         attaches: true,

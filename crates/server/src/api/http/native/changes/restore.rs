@@ -24,6 +24,7 @@ use crate::api::native_types::restore::{
 };
 use crate::api::params;
 use crate::api::state::App;
+use crate::auth::Write;
 use crate::codec::json_body;
 use crate::domain::config::atomic_changes::{ChangeOptions, MAX_PARTS};
 use crate::domain::config::masking::rejection::UnreadableParts;
@@ -208,13 +209,18 @@ pub(crate) async fn apply(request: NativeRequest) -> NativeResult<Json<RestoreRe
             return Err(change_error(StatusCode::BAD_REQUEST, position, &failure.to_string()));
         }
     }
-    let items = caller.authorize_all(changes)?;
+    let items = caller.authorize_all::<Write, _>(changes)?;
     let unreadable = UnreadableParts::of(caller, &items);
     let mode = WriteMode::from_dry_run(batch.dry_run);
     let result = if batch.request_approval {
         let attaches = batch.attach;
-        let approval =
-            ApprovalRequest { items, expected: expected.clone(), author, attaches, mode };
+        let approval = ApprovalRequest {
+            items: items.into(),
+            expected: expected.clone(),
+            author,
+            attaches,
+            mode,
+        };
         write::for_approval(&request, approval).await
     } else {
         let options =

@@ -19,7 +19,7 @@ use crate::api::http::response::error_code::WithErrorCode;
 use crate::api::native_types::config::ChangesResult;
 use crate::api::native_types::plan::PlanReport;
 use crate::audit::Outcome;
-use crate::auth::Denied;
+use crate::auth::{Denied, Write};
 use crate::domain::config::atomic_changes::ChangeOptions;
 use crate::domain::config::masking::rejection::UnreadableParts;
 use crate::domain::config::{rollback, write_report};
@@ -67,7 +67,7 @@ async fn perform(request: &NativeRequest, parsed: &ParsedRollback) -> NativeResu
             items.map_err(|it| parsed.error_response(it))?
         }
     };
-    let items = caller.authorize_all(items).map_err(Denied::redacted)?;
+    let items = caller.authorize_all::<Write, _>(items).map_err(Denied::redacted)?;
     let expected = parsed.expected(&items)?;
     // A rollout's revert takes no expected revisions. It requires unchanged configs from here on.
     if let Some(part) = rollback::first_outdated(node, &items, &expected) {
@@ -89,7 +89,8 @@ async fn perform(request: &NativeRequest, parsed: &ParsedRollback) -> NativeResu
         revert_rollout(request, parsed, id, &items).await
     } else if body.request_approval && !is_recovery {
         let author = parsed.source.clone();
-        let approval = ApprovalRequest { items, expected, author, attaches: true, mode };
+        let approval =
+            ApprovalRequest { items: items.into(), expected, author, attaches: true, mode };
         write::for_approval(request, approval).await
     } else {
         let options =

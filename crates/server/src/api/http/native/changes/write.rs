@@ -7,7 +7,7 @@ use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::audit_subject::describe_rollout;
 use crate::api::native_types::config::ChangesResult;
 use crate::audit::{AuditEvent, Outcome};
-use crate::auth::{Allowed, Write};
+use crate::auth::{Allowed, Submit, Write};
 use crate::domain::config::atomic_changes::{self, ChangeOptions};
 use crate::domain::config::listeners::Wait;
 use crate::domain::config::masking::rejection::UnreadableParts;
@@ -47,7 +47,7 @@ pub(super) async fn directly(
 
 /// Changes for which a request asks for approval.
 pub(super) struct ApprovalRequest {
-    pub(super) items: Allowed<Write, Vec<ChangeItem>>,
+    pub(super) items: Allowed<Submit, Vec<ChangeItem>>,
     pub(super) expected: Vec<ExpectedRevision>,
     pub(super) author: WriteSource,
     /// As in [`NewRollout`].

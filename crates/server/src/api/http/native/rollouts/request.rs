@@ -178,7 +178,7 @@ pub(super) fn new_rollout(
         strategy: strategy_choice(body.strategy)?,
         not_before: body.not_before.map(|value| time("notBefore", &value)).transpose()?,
         not_after: body.not_after.map(|value| time("notAfter", &value)).transpose()?,
-        items: caller.authorize_all(items).map_err(RolloutError::Denied)?,
+        items: caller.authorize_submission(items).map_err(RolloutError::Denied)?,
         registry_name: None,
         expected,
         applied,

@@ -8,7 +8,9 @@ use crate::domain::config::masking::{
 };
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
-use crate::domain::rollout::access::{counted_approvals, is_author_permitted, is_author_removed};
+use crate::domain::rollout::access::{
+    counted_approvals, is_author_permitted, is_author_removed, lacks_administrator,
+};
 use crate::domain::rollout::actions::ActionContext;
 use crate::domain::rollout::client_addresses;
 use crate::domain::rollout::decision::{StartDecision, WaitReason};
@@ -17,6 +19,7 @@ use crate::domain::rollout::decision_context::{
 };
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::progress::RolloutState;
+use crate::domain::rollout::proposal::PROPOSAL_NOTICE;
 use crate::domain::rollout::query;
 use crate::domain::rollout::record::{
     Approval, PlannedChange, Rollout, RolloutWaiver, UserAndTime,
@@ -97,7 +100,12 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
         }
         WaitReason::Approvals => {
             let given = counted_approvals(context.state, rollout).len();
-            format!("Waiting for approval: {given} of {approvals} given.")
+            let text = format!("Waiting for approval: {given} of {approvals} given.");
+            if lacks_administrator(context.state, rollout) {
+                format!("{text} {PROPOSAL_NOTICE}.")
+            } else {
+                text
+            }
         }
         WaitReason::Schedule => {
             format!("Scheduled for {}.", iso8601(rollout.not_before.unwrap_or_default()))

@@ -21,7 +21,8 @@ use crate::platform::clock;
 pub(super) const TEST_EVENT: &str = "webhook.test";
 const PENDING: &str = "rollout.pending";
 /// The events of a chat webhook that selects no types.
-pub(super) const DEFAULT_CHAT_TYPES: [&str; 7] = [
+pub(super) const DEFAULT_CHAT_TYPES: [&str; 8] = [
+    "policy.emergency",
     PENDING,
     "rollout.paused",
     "rollout.rolled_back",

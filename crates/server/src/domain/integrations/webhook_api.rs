@@ -13,8 +13,8 @@ pub struct WebhookRequest {
     /// Name of an endpoint.
     pub endpoint: String,
     /// Patterns for event types, such as rollout.*. An empty list matches all, or for a chat format
-    /// stands for rollout.pending, rollout.paused, rollout.rolled_back, rollout.stalled,
-    /// rollout.unrecovered, service.down and service.recovered.
+    /// stands for policy.emergency, rollout.pending, rollout.paused, rollout.rolled_back,
+    /// rollout.stalled, rollout.unrecovered, service.down and service.recovered.
     #[serde(default)]
     pub types: Vec<String>,
     /// Pattern for the namespace, in which * matches any characters.

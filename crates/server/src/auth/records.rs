@@ -176,6 +176,13 @@ pub(crate) struct ApiToken {
     pub(crate) roles: Option<BTreeSet<String>>,
     /// Whether the token serves as the user's password, so that a password change revokes it.
     pub(crate) is_password: bool,
+    /// The user who created the token, as in the audit log. Release 0.8.0 ignores the creator, and
+    /// drops it when it gives a generated password an overlap.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) creator: Option<String>,
+    /// Whether the creator had a local account.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_creator_local: bool,
 }
 
 /// An OIDC or LDAP role mapping: the roles granted to tokens with matching claims.

@@ -2,6 +2,7 @@
 //!
 //! - [`users`], [`roles`], [`issuers`], [`mode`]: users, tokens, roles, OIDC providers and the auth mode.
 //! - [`affected_clients`], [`withdrawal`]: the clients and rollouts that a revocation would affect.
+//! - [`offboarding`]: the tokens that a removed or disabled user created for others.
 //! - [`activity`]: the denials and credential uses on each node.
 //! - [`name_rules`]: the rules for user and role names.
 //! - [`transaction`], [`audit`]: commit a change with its audit record, and query the audit log.
@@ -18,6 +19,7 @@ pub(crate) mod logout;
 pub(crate) mod maintenance;
 pub mod mode;
 pub mod name_rules;
+mod offboarding;
 pub(crate) mod oidc_refresh;
 pub(crate) mod roles;
 pub(crate) mod transaction;

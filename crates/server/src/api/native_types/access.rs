@@ -174,6 +174,10 @@ pub struct TokenSummary {
     /// Roles that the token is limited to. Null grants all of the user's permissions.
     pub roles: Option<BTreeSet<String>>,
     pub is_password: bool,
+    /// User who created the token, as in the audit log. Null if that is unknown.
+    pub creator: Option<String>,
+    /// Whether the creator's local account has been removed, even if its name is in use again.
+    pub is_creator_removed: bool,
     /// Expiry, in Unix seconds.
     pub until: Option<u64>,
     /// Last use, in Unix seconds. Only with uses=true. Null if the token is unused.

@@ -40,7 +40,8 @@ pub(super) fn warnings(state: &State, user: &str) -> Vec<String> {
         }
     }
     if unknown > 0 {
-        let count = if unknown == 1 { "1 token has".to_owned() } else { format!("{unknown} tokens have") };
+        let count =
+            if unknown == 1 { "1 token has".to_owned() } else { format!("{unknown} tokens have") };
         warnings.push(format!(
             "{count} an unknown creator, who may be user {user:?}. Compare `quorate token list` with \
              `quorate audit {}`",
@@ -59,7 +60,9 @@ fn rotation(id: &str, token: &ApiToken, left_ms: Option<u64>) -> String {
     let revoke = format!("`quorate token revoke {id}`");
     let Some(left_ms) = left_ms else {
         let generate = command("user password --generate --overlap 24h");
-        return format!("To rotate it, run {generate}, and deploy the new password within 24 hours");
+        return format!(
+            "To rotate it, run {generate}, and deploy the new password within 24 hours"
+        );
     };
     if token.is_password {
         return format!("It has been replaced. Once the new password is deployed, run {revoke}");

@@ -9,6 +9,7 @@ use quorate_core::time::to_millis;
 use quorate_raft::node::Node;
 
 use super::name_rules::check_name;
+use super::offboarding;
 pub(crate) use super::transaction::{AccessChangeError, AccessTransaction};
 use super::transaction::{delete_op, invalid, read_versioned};
 use crate::auth::credentials::tokens::{api_token, api_token_id, random_id, token_digest};
@@ -150,7 +151,7 @@ pub(crate) async fn set_password(
 ) -> Result<Option<String>, AccessChangeError> {
     let (fresh, token) = match password {
         Some(password) => (Some(credential(transaction.access, password).await?), None),
-        None => (None, Some(NewToken::generate()?)),
+        None => (None, Some(NewToken::generate(transaction)?)),
     };
     let overlap_ms = to_millis(overlap);
     let cluster_time = transaction.node.monotonic_time();
@@ -185,7 +186,7 @@ pub(crate) async fn set_password(
                         .push(with_ttl(put(token_key(id), &old, Some(revision)), Some(overlap_ms)));
                 }
             }
-            writes.extend(token.as_ref().map(|token| token.write(name, None, None)));
+            writes.extend(token.as_ref().map(|token| token.write(state, name, None, None)));
             Ok((writes, ()))
         })
         .await?;
@@ -204,27 +205,40 @@ pub(super) fn with_ttl(mut write: KvOp, milliseconds: Option<u64>) -> KvOp {
 struct NewToken {
     id: String,
     text: String,
+    creator: Option<String>,
 }
 
 impl NewToken {
-    fn generate() -> Result<Self, AccessChangeError> {
+    fn generate(transaction: AccessTransaction<'_>) -> Result<Self, AccessChangeError> {
         let id = random_id()?;
         let text = api_token(&id)?;
-        Ok(Self { id, text })
+        let creator = Some(transaction.actor.user.clone()).filter(|user| !user.is_empty());
+        Ok(Self { id, text, creator })
     }
 
     /// Returns the write that stores the token. A token without a lifetime serves as the user's
     /// password.
-    fn write(&self, user: &str, roles: Option<BTreeSet<String>>, lifetime_ms: Option<u64>) -> KvOp {
+    fn write(
+        &self,
+        state: &State,
+        user: &str,
+        roles: Option<BTreeSet<String>>,
+        lifetime_ms: Option<u64>,
+    ) -> KvOp {
         let user = user.to_owned();
         let digest = token_digest(&self.text);
-        let record = ApiToken { user, digest, roles, is_password: lifetime_ms.is_none() };
+        let is_password = lifetime_ms.is_none();
+        let creator = self.creator.clone();
+        let is_creator_local =
+            creator.as_ref().is_some_and(|name| state.kv_entry(&user_key(name)).is_some());
+        let record = ApiToken { user, digest, roles, is_password, creator, is_creator_local };
         with_ttl(put(token_key(&self.id), &record, None), lifetime_ms)
     }
 }
 
 /// Disables or enables a user. Disabling revokes login tokens permanently, while API tokens work
-/// again once the user is enabled. The last administrator cannot be disabled.
+/// again once the user is enabled. The last administrator cannot be disabled. Returns the warnings
+/// about the tokens that a disabled user created for others.
 ///
 /// # Errors
 /// [`AccessChangeError`].
@@ -232,11 +246,14 @@ pub(crate) async fn set_disabled(
     transaction: AccessTransaction<'_>,
     name: &str,
     is_disabled: bool,
-) -> Result<(), AccessChangeError> {
+) -> Result<Vec<String>, AccessChangeError> {
     let ids = (0..MAX_PASSWORDS).map(|_| random_id());
     let ids = ids.collect::<Result<Vec<_>, _>>()?;
     let action = if is_disabled { "user disable" } else { "user enable" };
-    let decide = |state: &State| Ok((disabling_writes(state, name, is_disabled, &ids)?, ()));
+    let decide = |state: &State| {
+        let warnings = if is_disabled { offboarding::warnings(state, name) } else { Vec::new() };
+        Ok((disabling_writes(state, name, is_disabled, &ids)?, warnings))
+    };
     transaction.commit(action, name, decide).await
 }
 
@@ -262,16 +279,21 @@ pub(super) fn disabling_writes(
     Ok(vec![put(user_key(name), &user, Some(revision))])
 }
 
-/// Deletes a user and the user's API tokens. Returns false if the user does not exist. The last
-/// administrator cannot be deleted.
+/// Deletes a user and the user's API tokens. Returns the warnings about the tokens that the user
+/// created for others, or `None` if the user does not exist. The last administrator cannot be deleted.
 ///
 /// # Errors
 /// [`AccessChangeError`].
 pub(crate) async fn remove_user(
     transaction: AccessTransaction<'_>,
     name: &str,
-) -> Result<bool, AccessChangeError> {
-    transaction.commit_if_any("user remove", name, |state| removal_writes(state, name)).await
+) -> Result<Option<Vec<String>>, AccessChangeError> {
+    let decide = |state: &State| {
+        let writes = removal_writes(state, name)?;
+        let warnings = (!writes.is_empty()).then(|| offboarding::warnings(state, name));
+        Ok((writes, warnings))
+    };
+    transaction.commit("user remove", name, decide).await
 }
 
 /// Returns the writes of [`remove_user`].
@@ -310,7 +332,7 @@ pub(crate) async fn create_token(
     if lifetime.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_TOKEN_LIFETIME) {
         return invalid("token lifetime must be greater than zero and at most 366 days");
     }
-    let token = NewToken::generate()?;
+    let token = NewToken::generate(transaction)?;
     let lifetime_ms = lifetime.map(to_millis);
     transaction
         .commit("token add", &format!("{} of {name}", token.id), |state| {
@@ -320,7 +342,7 @@ pub(crate) async fn create_token(
                     format!("user '{name}' not found!"),
                 ));
             }
-            Ok((vec![token.write(name, roles.clone(), lifetime_ms)], ()))
+            Ok((vec![token.write(state, name, roles.clone(), lifetime_ms)], ()))
         })
         .await?;
     Ok(token.text)
@@ -354,12 +376,17 @@ pub(crate) struct AccessRecords {
     pub(crate) users: Vec<(String, User)>,
     pub(crate) roles: Vec<(String, Role)>,
     pub(crate) tokens: Vec<(String, ApiToken)>,
+    /// The IDs of the tokens whose creator's account has been removed.
+    pub(crate) orphaned_tokens: BTreeSet<String>,
 }
 
 pub(crate) fn list(node: &Node) -> AccessRecords {
     let state = node.store().snapshot();
     let record: Option<ModeRecord> = records::read(&state, &mode_key());
+    let orphaned = records::all::<ApiToken>(&state, Table::Token)
+        .filter(|(id, token, _)| offboarding::is_creator_removed(&state, id, token));
     AccessRecords {
+        orphaned_tokens: orphaned.map(|(id, ..)| id.to_owned()).collect(),
         mode: record.and_then(|record| record.mode),
         users: records::all(&state, Table::User).map(|(name, it, _)| (name.into(), it)).collect(),
         roles: records::all(&state, Table::Role).map(|(name, it, _)| (name.into(), it)).collect(),

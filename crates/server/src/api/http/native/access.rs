@@ -151,7 +151,8 @@ async fn last_used(app: &App) -> BTreeMap<String, u64> {
 
 async fn summarize(app: &App, with_uses: bool) -> AccessList {
     let last_used = if with_uses { last_used(app).await } else { BTreeMap::new() };
-    let users::AccessRecords { mode, users, roles, tokens } = users::list(&app.node);
+    let users::AccessRecords { mode, users, roles, tokens, orphaned_tokens } =
+        users::list(&app.node);
     let passwords = tokens.iter().filter(|(_, token)| token.is_password);
     let passwords: BTreeSet<&str> = passwords.map(|(_, token)| &*token.user).collect();
     let now = clock::unix_ms();
@@ -187,6 +188,8 @@ async fn summarize(app: &App, with_uses: bool) -> AccessList {
             name: token.user,
             roles: token.roles,
             is_password: token.is_password,
+            creator: token.creator,
+            is_creator_removed: orphaned_tokens.contains(&id),
             until: app.auth.token_expiry(&id),
             used: with_uses.then(|| last_used.get(&id).copied()),
             id,
@@ -246,7 +249,9 @@ async fn apply(
             }
         }
         AccessChange::RemoveUser { name } => {
-            is_done = users::remove_user(transaction, &name).await?
+            let removed = users::remove_user(transaction, &name).await?;
+            is_done = removed.is_some();
+            warnings = removed.unwrap_or_default();
         }
         AccessChange::SetPassword { name, password, overlap_seconds } => {
             let password = password.as_deref();
@@ -254,7 +259,7 @@ async fn apply(
             secret = users::set_password(transaction, &name, password, overlap).await?;
         }
         AccessChange::SetDisabled { name, is_disabled } => {
-            users::set_disabled(transaction, &name, is_disabled).await?;
+            warnings = users::set_disabled(transaction, &name, is_disabled).await?;
         }
         AccessChange::Bind { role, name } => {
             roles::bind(transaction, &role, &name).await?;

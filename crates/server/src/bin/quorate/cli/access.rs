@@ -23,6 +23,7 @@ use quorate::domain::access::import::{AccessImport, ImportReport, NewRole};
 use serde_json::json;
 
 use super::context::CommandContext;
+use super::safe_changes::submit::rejection::with_connection;
 use crate::client::ApiClient;
 use crate::client::identity::Identity;
 use crate::client::response::{Received, error_status};
@@ -58,6 +59,11 @@ async fn apply(
     };
     ensure!(result.done != Some(false), not_found);
     let mut warnings = result.warnings.clone();
+    if matches!(body, AccessChange::RemoveUser { .. } | AccessChange::SetDisabled { .. }) {
+        for warning in &mut warnings {
+            *warning = with_connection(warning, &ctx.connection_words);
+        }
+    }
     warnings.extend(revocation_notice(&body));
     if let AccessChange::Grant { resource, .. } = &body {
         warnings.extend(unknown_namespace(server, resource).await);

@@ -11,7 +11,7 @@ use quorate::codec::date::iso8601;
 use super::PATH;
 use crate::cli::context::CommandContext;
 use crate::client::response::Received;
-use crate::terminal::output::{or_dash, pretty_json, print_error, row, table};
+use crate::terminal::output::{or_dash, pluralize, pretty_json, print_error, row, table};
 
 /// The kind of records to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,31 @@ async fn fetch(ctx: &CommandContext, kind: AccessListing) -> Result<Received<Rec
 pub(super) async fn list(ctx: &CommandContext, kind: AccessListing) -> Result<String> {
     let response = fetch(ctx, kind).await?;
     Ok(ctx.format_result(&response, format_table(&response, kind)))
+}
+
+/// Lists the tokens that a user created.
+pub(super) async fn list_tokens_by(ctx: &CommandContext, user: &str) -> Result<String> {
+    let mut access = fetch(ctx, AccessListing::Tokens).await?.into_inner();
+    let unknown = access.tokens.iter().filter(|it| it.creator.is_none()).count();
+    if unknown > 0 {
+        let count = pluralize(unknown, "token");
+        print_error(&format!("warning: the list omits {count} with an unknown creator"));
+    }
+    access.tokens.retain(|it| it.creator.as_ref().is_some_and(|name| is_name_of(name, user)));
+    Ok(if ctx.is_json {
+        pretty_json(&access)
+    } else {
+        format_table(&access, AccessListing::Tokens)
+    })
+}
+
+/// Returns whether a recorded name is that of `user`. The name of an LDAP or OIDC user is
+/// `ISSUER SUBJECT` or `ISSUER NAME (SUBJECT)`, of which the subject or the name suffices.
+fn is_name_of(recorded: &str, user: &str) -> bool {
+    let Some((_, rest)) = recorded.split_once(' ') else { return recorded == user };
+    let parts = rest.strip_suffix(')').and_then(|it| it.rsplit_once(" ("));
+    let (name, subject) = parts.unwrap_or((rest, rest));
+    [recorded, name, subject].iter().any(|it| it.to_lowercase() == user.to_lowercase())
 }
 
 /// Shows the record that has this name or ID.
@@ -131,7 +156,7 @@ fn format_table(access: &ReceivedAccess, kind: AccessListing) -> String {
             }
         }
         AccessListing::Tokens => {
-            rows.push(row(["ID", "USER", "ROLES", "EXPIRES", "LAST USED"]));
+            rows.push(row(["ID", "USER", "ROLES", "EXPIRES", "LAST USED", "CREATOR"]));
             for token in &access.tokens {
                 let roles = token.roles.as_ref().map_or_else(|| "all".to_owned(), join_roles);
                 // A token that serves as a password has no expiry time, unless the password was
@@ -142,7 +167,9 @@ fn format_table(access: &ReceivedAccess, kind: AccessListing) -> String {
                     date(token.until)
                 };
                 let used = date(token.used.flatten());
-                rows.push(row([&token.id, &token.name, &roles, &expires, &used]));
+                let note = if token.is_creator_removed { " (removed)" } else { "" };
+                let creator = format!("{}{note}", token.creator.as_deref().unwrap_or("-"));
+                rows.push(row([&token.id, &token.name, &roles, &expires, &used, &creator]));
             }
         }
         AccessListing::Issuers => {
@@ -179,6 +206,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn external_creator_matches_by_name_or_subject() {
+        for (recorded, user, expected) in [
+            ("ada", "ada", true),
+            ("ada", "Ada", false),
+            ("staff Ada", "ada", true),
+            ("staff Ada", "staff", false),
+            ("sso Ada Lee (7)", "ada lee", true),
+            ("sso Ada Lee (7)", "7", true),
+            ("sso Ada Lee (7)", "sso Ada Lee (7)", true),
+            ("sso Ada Lee (7)", "Lee", false),
+        ] {
+            assert_eq!(is_name_of(recorded, user), expected, "{recorded} {user}");
+        }
+    }
+
+    #[test]
     fn listings_are_formatted_as_tables() {
         let response = json!({"mode": "enforce", "here": "enforced",
             "users": [{"name": "me", "isAdmin": true, "isDisabled": false, "hasPassword": true,
@@ -186,7 +229,8 @@ mod tests {
             "roles": [{"name": "a", "permissions": [
                 {"resource": "dev:*:*", "action": "rw", "isUnderstood": true},
                 {"resource": "x|y", "action": "r", "isUnderstood": false}]}],
-            "tokens": [{"id": "1", "name": "me", "roles": null, "until": 1_798_761_600, "used": null},
+            "tokens": [{"id": "1", "name": "me", "roles": null, "until": 1_798_761_600, "used": null,
+                    "creator": "ada", "isCreatorRemoved": true},
                 {"id": "2", "name": "ci", "roles": ["a"], "isPassword": true},
                 {"id": "3", "name": "ci", "roles": ["a"], "isPassword": true, "until": 1_798_761_600}]});
         let response: ReceivedAccess = serde_json::from_value(response).unwrap();
@@ -197,10 +241,10 @@ mod tests {
             ),
             (
                 AccessListing::Tokens,
-                "ID  USER  ROLES  EXPIRES                        LAST USED\n\
-                 1   me    all    2027-01-01T00:00:00.000+00:00  -\n\
-                 2   ci    a      on password change             -\n\
-                 3   ci    a      2027-01-01T00:00:00.000+00:00  -\n",
+                "ID  USER  ROLES  EXPIRES                        LAST USED  CREATOR\n\
+                 1   me    all    2027-01-01T00:00:00.000+00:00  -          ada (removed)\n\
+                 2   ci    a      on password change             -          -\n\
+                 3   ci    a      2027-01-01T00:00:00.000+00:00  -          -\n",
             ),
         ] {
             assert_eq!(format_table(&response, kind), expected);

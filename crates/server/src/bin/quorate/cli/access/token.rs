@@ -17,7 +17,11 @@ use crate::cli::context::api_command::ApiCommand;
 pub(in crate::cli) enum TokenCommand {
     /// List API tokens
     #[command(visible_alias = "ls")]
-    List,
+    List {
+        /// Show only the tokens that this local, LDAP or OIDC user created
+        #[arg(long, value_name = "USER")]
+        creator: Option<String>,
+    },
     /// Show the user, roles and expiry time of an API token
     #[command(visible_alias = "show")]
     Get {
@@ -61,7 +65,8 @@ impl ApiCommand for TokenCommand {
 
     async fn perform(self, ctx: &CommandContext) -> Result<String> {
         match self {
-            Self::List => listing::list(ctx, AccessListing::Tokens).await,
+            Self::List { creator: None } => listing::list(ctx, AccessListing::Tokens).await,
+            Self::List { creator: Some(user) } => listing::list_tokens_by(ctx, &user).await,
             Self::Get { id } => listing::get(ctx, AccessListing::Tokens, &id).await,
             Self::Add { user, roles, expires } => {
                 let messages = ChangeMessages {

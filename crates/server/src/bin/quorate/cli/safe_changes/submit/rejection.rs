@@ -116,7 +116,7 @@ fn policy_requirement(error: &ServerError) -> Option<String> {
 }
 
 /// Adds the connection flags to the commands in a message, which the server cannot know.
-fn with_connection(message: &str, words: &str) -> String {
+pub(in crate::cli) fn with_connection(message: &str, words: &str) -> String {
     let mut pieces = message.split("`quorate ");
     let mut text = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {

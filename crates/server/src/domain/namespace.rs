@@ -94,7 +94,7 @@ pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
 
 /// Returns the namespaces that contain configs. After finding a config, it skips the rest of that
 /// namespace, so it reads only one key per namespace.
-fn used(state: &State) -> impl Iterator<Item = String> {
+pub(crate) fn used(state: &State) -> impl Iterator<Item = String> {
     let mut after = None;
     std::iter::from_fn(move || {
         let bounds = KeyBounds { after: after.as_ref(), before: None };

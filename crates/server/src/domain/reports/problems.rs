@@ -2,11 +2,12 @@
 //! without a leader, so it works during an outage, and a problem disappears when its cause does.
 //!
 //! [`report`] defines the result. The checks are in [`alarms`], [`services`], [`applications`],
-//! [`rollouts`] and [`deliveries`].
+//! [`rollouts`], [`policies`] and [`deliveries`].
 
 mod alarms;
 mod applications;
 mod deliveries;
+mod policies;
 pub(crate) mod report;
 mod rollouts;
 mod services;
@@ -34,7 +35,7 @@ pub(crate) struct ProblemQuery<'a> {
     pub(crate) naming: &'a Naming,
     pub(crate) integrations: &'a Integrations,
     pub(crate) viewer: &'a Caller,
-    /// Limits services, clients and rollouts. The cluster's own problems affect every namespace.
+    /// Limits all but the cluster's own problems, which affect every namespace.
     pub(crate) namespace: Option<&'a str>,
     /// Whether the viewer's permissions in cluster areas apply. While access control is not
     /// enforced, anyone has them, so the viewer must also be local or an administrator.
@@ -72,7 +73,11 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     }
     let state = node.store().snapshot();
     let owned_viewer = viewer.clone();
-    let check_rollouts = move || rollouts::check(&state, &owned_viewer, clock::unix_ms());
+    let check_rollouts = move || {
+        let mut problems = rollouts::check(&state, &owned_viewer, clock::unix_ms());
+        problems.extend(policies::check(&state, &owned_viewer));
+        problems
+    };
     let (services, findings, rollouts) = tokio::join!(
         timeout(CHECK_TIMEOUT, Box::pin(services::check(query))),
         timeout(CHECK_TIMEOUT, clients::findings(node, viewer, query.namespace)),

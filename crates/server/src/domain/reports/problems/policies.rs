@@ -10,9 +10,9 @@ use quorate_core::store::State;
 use super::report::{Problem, ProblemSeverity, ProblemSubject};
 use crate::auth::Caller;
 use crate::codec::shell;
-use crate::domain::config::dubbo::{has_dubbo_name, is_published_by_dubbo};
 use crate::domain::namespace;
 use crate::domain::operation::config_kind::ConfigKind;
+use crate::domain::operation::dubbo::{has_dubbo_name, is_published_by_dubbo};
 use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::stored::NamespacePolicy;
 

@@ -57,11 +57,13 @@ impl Problem {
     }
 
     pub(super) fn namespace(&self) -> Option<String> {
-        use ProblemSubject::{Rollout, Service, Starts};
+        use ProblemSubject::{Group, Rollout, Service, Starts};
         if let Starts { change, .. } = &self.subject {
             return Some(change.config.namespace.clone());
         }
-        let (Service { namespace, .. } | Rollout { namespace, .. }) = &self.subject else {
+        let (Service { namespace, .. } | Rollout { namespace, .. } | Group { namespace, .. }) =
+            &self.subject
+        else {
             return None;
         };
         Some(namespace.clone())
@@ -105,6 +107,11 @@ pub(super) enum ProblemSubject {
         state: RolloutState,
         /// The addresses that still fail the probe.
         unrecovered: Vec<String>,
+    },
+    /// A group of configs.
+    Group {
+        namespace: String,
+        group: String,
     },
     Backup {
         failures: u32,

@@ -6,6 +6,7 @@ mod commands;
 mod data;
 pub(crate) mod doctor;
 mod file_import;
+mod init;
 mod migrate;
 mod migrate_finish;
 pub(crate) mod migrate_fixture;

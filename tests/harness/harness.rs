@@ -20,6 +20,8 @@ mod connection_pool;
 mod exchange_log;
 #[path = "grpc.rs"]
 mod grpc;
+#[path = "init_cluster.rs"]
+mod init_cluster;
 #[path = "node.rs"]
 mod node;
 #[path = "raft_state.rs"]
@@ -44,6 +46,7 @@ pub(crate) use command::{
     CommandOutput, cluster_command, cluster_status, on_terminal, quorate, quorate_with,
 };
 pub(crate) use grpc::{GrpcClient, GrpcMessage, payload};
+pub(crate) use init_cluster::InitCluster;
 pub(crate) use node::{Node, Options, QUORATE, clear_quorate_env, signal};
 pub(crate) use raft_state::{PeerState, RaftState, Role};
 pub(crate) use rng::TestRng;

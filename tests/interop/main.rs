@@ -52,7 +52,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use crate::clients::{Client, Suite};
-use crate::harness::{Cluster, Options, quorate, wait_until};
+use crate::harness::{Cluster, InitCluster, Options, quorate, wait_until};
 use serde_json::{Value, json};
 
 /// Timeout for a whole client script. Its own timeouts are shorter.
@@ -80,17 +80,17 @@ async fn run_with_new_cluster(name: &str, command: Command, nodes: usize) -> Vec
 /// Runs a client program with the addresses of all nodes.
 async fn run_client(name: &str, command: Command, cluster: &mut Cluster) -> Vec<String> {
     let nodes: Vec<_> = cluster.clients().iter().map(|it| it.address().to_string()).collect();
-    run_client_at(name, command, cluster, &nodes).await
+    run_client_at(name, command, &nodes, || cluster.node(0).kill()).await
 }
 
 /// Runs a client program with these addresses and returns its output, one line per case. When the
-/// program prints KILL, this kills a node and writes a line to the program's standard input to let
+/// program prints KILL, this calls `kill` and writes a line to the program's standard input to let
 /// it continue.
 async fn run_client_at(
     name: &str,
     mut command: Command,
-    cluster: &mut Cluster,
     addresses: &[String],
+    mut kill: impl FnMut(),
 ) -> Vec<String> {
     let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // Clients store caches and logs in these directories.
@@ -104,7 +104,7 @@ async fn run_client_at(
     let read_output = async {
         while let Some(line) = lines.next_line().await.expect("text") {
             if line == "KILL" {
-                cluster.node(0).kill();
+                kill();
                 input.write_all(b"\n").await.expect("a client that reads");
             } else {
                 println!("{name}: {line}");
@@ -293,41 +293,39 @@ async fn forward(listener: TcpListener, to: SocketAddr) {
     }
 }
 
-/// Proxies a node at an address that the test certificate covers.
-async fn start_proxy_at_certificate_address(
-    cluster: &Cluster,
-    tasks: &mut JoinSet<()>,
-) -> SocketAddr {
-    let (http, grpc) = bind_sdk_ports().await;
-    let address = http.local_addr().unwrap();
-    tasks.spawn(forward(http, cluster.client(0).address()));
-    tasks.spawn(forward(grpc, cluster.nodes()[0].grpc()));
-    address
-}
-
-/// Runs a client that verifies the server certificate. It logs in over HTTP and uses gRPC for
-/// everything else.
+/// Runs a client against the three nodes of `quorate init`. It verifies their certificates, logs in
+/// over HTTP and uses gRPC for everything else.
 async fn check_tls(client: Client) {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/tls");
-    let file = |name| fixtures.join(name).to_str().unwrap().to_owned();
-    let options = Options::default()
-        .with("--tls-certificate-file", file("server.pem"))
-        .with("--tls-key-file", file("server.key"));
     let name = format!("{} over TLS", client.name());
     let mut command = client.command(Suite::Config).await;
-    let ca = file("ca.pem");
+    let mut cluster = InitCluster::start().await;
+    let password = cluster.cli(&["user", "add", "app", "--generate"]).await.expect_success();
+    cluster.cli(&["role", "grant", "apps", "*:*:*", "rw"]).await.expect_success();
+    cluster.cli(&["role", "bind", "apps", "app"]).await.expect_success();
+    command.env("CLIENT_USER", "app").env("CLIENT_PASSWORD", password.trim());
+    let ca = cluster.directory().join("ca.pem").display().to_string();
     let flags = format!(
         "-Dnacos.remote.client.rpc.tls.enable=true -Dnacos.remote.client.rpc.tls.trustAll=false \
          -Dnacos.remote.client.rpc.tls.trustCollectionChainPath='file:{ca}' -Dtls.enable=true \
          -Dtls.client.authServer=true -Dtls.client.trustCertPath='{ca}'"
     );
-    command.env("JAVA_TOOL_OPTIONS", flags).env("TLS_DIR", fixtures);
-    let (mut cluster, mut tasks) = (Cluster::start_with(1, &options).await, JoinSet::new());
-    let address = start_proxy_at_certificate_address(&cluster, &mut tasks).await;
-    let output = run_client_at(&name, command, &mut cluster, &[format!("https://{address}")]).await;
+    command.env("JAVA_TOOL_OPTIONS", flags).env("TLS_DIR", cluster.directory());
+    let servers = [0, 1, 2].map(|index| cluster.url(index));
+    let before = tls_connections(&cluster).await;
+    let output = run_client_at(&name, command, &servers, || cluster.kill(0)).await;
     assert_no_failure(&name, &output);
-    let tls_connections = cluster.client(0).metric("quorate_tls_connections_total").await.unwrap();
-    assert!(tls_connections > 1.0, "{tls_connections}");
+    // A node also accepts plaintext from its own host.
+    assert!(tls_connections(&cluster).await > before + 1.0, "{name} did not use TLS");
+}
+
+/// Counts the TLS connections of the two nodes that are not killed.
+async fn tls_connections(cluster: &InitCluster) -> f64 {
+    let mut count = 0.0;
+    for address in &cluster.addresses[1..3] {
+        let node = harness::Client::new(*address);
+        count += node.metric("quorate_tls_connections_total").await.unwrap();
+    }
+    count
 }
 
 #[tokio::test]
@@ -346,6 +344,12 @@ async fn go_client_passes_config_cases_over_tls() {
 #[ignore = "all-clients: additional client version"]
 async fn python_2_client_passes_config_cases_over_tls() {
     check_tls(Client::Python("2.0.11")).await;
+}
+
+#[tokio::test]
+#[ignore = "all-clients: additional client version"]
+async fn python_3_client_passes_config_cases_over_tls() {
+    check_tls(Client::Python("3.2.0")).await;
 }
 
 /// Lifetime of a login token. The Java client checks every 5 s whether 90% of it has elapsed.

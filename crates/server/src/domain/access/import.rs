@@ -59,6 +59,10 @@ pub struct NewUser {
     pub is_admin: bool,
     #[serde(default)]
     pub is_disabled: bool,
+    /// Whether a user without a hash is created enabled, to get a credential later. It does not
+    /// apply to an administrator.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_credential: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -131,6 +135,12 @@ pub(crate) async fn import(
             Ok((if *dry_run { Vec::new() } else { writes }, report))
         })
         .await
+}
+
+/// Returns the writes of [`import`], for a preview. The IDs of new passwords are blank.
+pub(super) fn preview_writes(state: &State, request: &AccessImport) -> Vec<KvOp> {
+    let ids = vec![String::new(); request.users.len()];
+    plan(state, request, &ids, &BTreeMap::new()).0
 }
 
 fn plan(
@@ -220,7 +230,7 @@ fn plan_user(
     writes: &mut Vec<KvOp>,
     report: &mut ImportReport,
 ) {
-    let NewUser { name, hash, roles, is_admin, is_disabled } = request;
+    let NewUser { name, hash, roles, is_admin, is_disabled, awaits_credential } = request;
     let title = format!("user {name}");
     if let Err(AccessChangeError::Invalid(reason)) = check_user_name(name) {
         report.not_understood.push(format!("{title}: {reason}"));
@@ -240,13 +250,13 @@ fn plan_user(
         is_admin: *is_admin,
         // A user without a password cannot log in. Disable it, so that the check for the last
         // enabled administrator does not count it.
-        is_disabled: *is_disabled || valid_hash.is_none(),
+        is_disabled: *is_disabled || valid_hash.is_none() && (*is_admin || !awaits_credential),
     };
     let key = user_key(name);
     let Some((stored, at)) = read_versioned::<User>(state, &key) else {
         writes.push(put(key, &new_user, None));
         report.taken.push(title);
-        if valid_hash.is_none() || *is_disabled {
+        if new_user.is_disabled {
             report.disabled.push(format!("user {name}"));
         }
         return;

@@ -5,7 +5,7 @@ use super::transaction::{AccessChangeError, invalid};
 /// Nacos's role name for administrators.
 pub const ADMIN_ROLE: &str = "ROLE_ADMIN";
 /// Maximum length of a user or role name, in characters.
-const MAX_NAME_CHARS: usize = 64;
+pub const MAX_NAME_CHARS: usize = 64;
 
 /// Validates the name of a user or role.
 ///

@@ -7,6 +7,7 @@ use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::time::Instant;
 
+use super::import::{self, AccessImport};
 use super::transaction::AccessChangeError;
 use super::{roles, users};
 use crate::auth::Caller;
@@ -31,6 +32,8 @@ pub(crate) enum AccessWithdrawal {
         role: String,
         permission: Permission,
     },
+    /// An import that replaces users and roles. It shows the joint effect of many changes.
+    Import(AccessImport),
 }
 
 impl AccessWithdrawal {
@@ -60,6 +63,7 @@ impl AccessWithdrawal {
             Self::Revoke { role, permission } => {
                 roles::revocation_writes(state, role, permission, Role::remove_actions)
             }
+            Self::Import(request) => import::preview_writes(state, request),
         };
         Ok(state.dry_run(&Command::KvTransaction(writes)).1)
     }

@@ -51,7 +51,7 @@ const MAX_LISTED_DENIALS: usize = 20;
 /// The query string that makes `GET /quorate/v1/access` also return when each token was last used.
 const WITH_USES: &str = "uses=true";
 const NOT_A_WITHDRAWAL: &str =
-    "only removeUser, unbind, revoke and setDisabled with isDisabled=true have a preview";
+    "only removeUser, unbind, revoke, import and setDisabled with isDisabled=true have a preview";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
      other's tokens; set cluster_secret_file on every node first";
 
@@ -112,6 +112,7 @@ pub(crate) async fn preview(request: NativeRequest) -> NativeResult<Json<Affecte
         AccessChange::Revoke { role, resource, action } => {
             AccessWithdrawal::Revoke { role, permission: Permission { resource, action } }
         }
+        AccessChange::Import(import) => AccessWithdrawal::Import(import),
         _ => return Err(invalid(NOT_A_WITHDRAWAL)),
     };
     let affected = withdrawal.affected_rollouts(&request.app.node, request.caller().clone()).await;
@@ -442,8 +443,8 @@ pub(crate) mod docs {
         OperationSpec::new(
             Tag::Access,
             "previewAccessChange",
-            "List the pending rollouts that removeUser, setDisabled, unbind or revoke would \
-             affect, without making the change",
+            "List the pending rollouts that removeUser, setDisabled, unbind, revoke or import \
+             would affect, without making the change",
         )
         .body::<AccessChange>()
         .response(200, "The rollouts that would no longer start, or would lose an approval")

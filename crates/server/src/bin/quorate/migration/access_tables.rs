@@ -180,7 +180,14 @@ impl ImportPlan {
                 is_disabled = true;
                 plan.weak.insert(name.clone());
             }
-            plan.users.push(NewUser { name, hash: hash.cloned(), roles, is_admin, is_disabled });
+            plan.users.push(NewUser {
+                name,
+                hash: hash.cloned(),
+                roles,
+                is_admin,
+                is_disabled,
+                awaits_credential: false,
+            });
         }
         for (name, roles) in roles_by_user {
             let roles = Vec::from_iter(roles).join(", ");

@@ -38,7 +38,8 @@ use parking_lot::RwLock;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 
-pub(crate) use self::authorization::ai::{AGENT_ENDPOINTS_GROUP, AiName, MCP_ENDPOINTS_GROUP};
+pub(crate) use self::authorization::ai::AiName;
+pub use self::authorization::ai::{AGENT_ENDPOINTS_GROUP, MCP_ENDPOINTS_GROUP};
 pub(crate) use self::authorization::authorized::{
     ActionMarker, Administer, Allowed, Masked, Preview, Read, Resource, Review, Submit, Write,
 };

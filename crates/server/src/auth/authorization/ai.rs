@@ -13,9 +13,9 @@ use crate::auth::denial::denied::Denied;
 use crate::auth::permissions::ResourcePath;
 
 /// The group of the services that hold the endpoints of MCP servers, as in Nacos.
-pub(crate) const MCP_ENDPOINTS_GROUP: &str = "mcp-endpoints";
+pub const MCP_ENDPOINTS_GROUP: &str = "mcp-endpoints";
 /// The group of the services that hold the endpoints of agents, as in Nacos.
-pub(crate) const AGENT_ENDPOINTS_GROUP: &str = "agent-endpoints";
+pub const AGENT_ENDPOINTS_GROUP: &str = "agent-endpoints";
 /// Separates the owner's name from the version in the name of an endpoint service.
 const VERSION_SEPARATOR: &str = "::";
 /// The prefix that Nacos gives an agent name in which it has escaped characters.

@@ -41,7 +41,7 @@ use clap_complete::Shell;
 
 use self::access::audit::args::AuditArgs;
 use self::access::auth::AuthCommand;
-use self::access::import::AccessImportCommand;
+use self::access::command::AccessCommand;
 use self::access::issuer::IssuerCommand;
 use self::access::role::RoleCommand;
 use self::access::session;
@@ -173,9 +173,9 @@ enum RootCommand {
     /// Migrate from Nacos to Quorate without downtime
     #[command(mut_arg("json", json_help("Print JSON instead of tables")))]
     Migrate(RemoteArgs<Nested<MigrateCommand>>),
-    /// Import access control data from Nacos
+    /// Apply a file of teams, or import users and roles from Nacos
     #[command(mut_arg("json", json_help("Print the output as JSON")))]
-    Access(RemoteArgs<Nested<AccessImportCommand>>),
+    Access(RemoteArgs<Nested<AccessCommand>>),
     /// Write the secrets, certificates and settings of a secured cluster
     Init(InitArgs),
     /// Generate a cluster secret and a first password, unless their files exist

@@ -52,7 +52,7 @@ struct VersionOutline {
 }
 
 impl RegistryDocument {
-    pub(crate) const ALL: [Self; 6] = [
+    pub const ALL: [Self; 6] = [
         Self::McpIndex,
         Self::McpServer,
         Self::McpTools,

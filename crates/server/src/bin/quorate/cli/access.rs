@@ -2,17 +2,19 @@
 //!
 //! - [`auth`], [`user`], [`role`], [`token`], [`issuer`], [`audit`]: the commands of these names.
 //! - [`session`]: `quorate login`, `logout`, `whoami` and `version`.
-//! - [`import`]: `quorate access import`.
+//! - [`command`], [`import`], [`teams`]: `quorate access`, with `import` and `apply`.
 //! - [`listing`], [`revocation`]: print records, and report what a withdrawal of access affects.
 
 pub(super) mod audit;
 pub(super) mod auth;
-pub(super) mod import;
+pub(super) mod command;
+mod import;
 pub(super) mod issuer;
 mod listing;
 mod revocation;
 pub(super) mod role;
 pub(super) mod session;
+mod teams;
 pub(super) mod token;
 pub(super) mod user;
 
@@ -39,6 +41,10 @@ struct ChangeMessages {
     not_found: String,
 }
 
+async fn send(server: &ApiClient, change: &AccessChange) -> Result<Received<AccessChangeResult>> {
+    server.post_json(PATH, change).await
+}
+
 /// Sends a change of access control, and prints its warnings.
 async fn apply(
     ctx: &CommandContext,
@@ -47,7 +53,7 @@ async fn apply(
 ) -> Result<String> {
     let ChangeMessages { success, not_found } = messages;
     let server = &ctx.server;
-    let result: Received<AccessChangeResult> = match server.post_json(PATH, &body).await {
+    let result = match send(server, &body).await {
         Err(error)
             if matches!(body, AccessChange::AddToken { .. })
                 && error_status(&error) == Some(409)
@@ -79,15 +85,20 @@ async fn apply(
     })
 }
 
+/// Creates the users and roles that do not exist, in one write. Fails if one of them is invalid.
+async fn create(server: &ApiClient, records: AccessImport) -> Result<ImportReport> {
+    let report: ImportReport = server.post_json(PATH, &AccessChange::Import(records)).await?;
+    if let Some(reason) = report.not_understood.first() {
+        bail!("cannot create {reason}");
+    }
+    Ok(report)
+}
+
 /// Creates a role without permissions. It sends an import request, because no other operation of
 /// the API can create an empty role.
 async fn create_role(ctx: &CommandContext, role: &str) -> Result<String> {
     let roles = vec![NewRole { name: role.to_owned(), ..NewRole::default() }];
-    let request = AccessChange::Import(AccessImport { roles, ..AccessImport::default() });
-    let report: ImportReport = ctx.server.post_json(PATH, &request).await?;
-    if let Some(reason) = report.not_understood.first() {
-        bail!("cannot create {reason}");
-    }
+    let report = create(&ctx.server, AccessImport { roles, ..AccessImport::default() }).await?;
     if report.taken.is_empty() {
         bail!("role {role:?} already exists");
     }

@@ -42,13 +42,8 @@ impl ApiCommand for NamespaceCommand {
                 Ok(ctx.format_result(&details, text))
             }
             Self::Create { id, name, description } => {
-                let name = encoded(name.as_deref().unwrap_or(&id));
-                let form = format!(
-                    "customNamespaceId={}&namespaceName={name}&namespaceDesc={}",
-                    encoded(&id),
-                    encoded(&description.unwrap_or_default())
-                );
-                let result: Value = parse_response(&ctx.server.post_form(PATH, form).await?)?;
+                let name = name.as_deref().unwrap_or(&id);
+                let result = create(ctx, &id, name, &description.unwrap_or_default()).await?;
                 Ok(ctx.format_result(&result, format!("created namespace {id}\n")))
             }
             Self::Rename { id, name } => {
@@ -131,7 +126,22 @@ async fn report_contents(ctx: &CommandContext, id: &str) -> Result<()> {
     Ok(())
 }
 
-async fn all(ctx: &CommandContext) -> Result<Vec<Received<NamespaceRow>>> {
+pub(super) async fn create(
+    ctx: &CommandContext,
+    id: &str,
+    name: &str,
+    description: &str,
+) -> Result<Value> {
+    let form = format!(
+        "customNamespaceId={}&namespaceName={}&namespaceDesc={}",
+        encoded(id),
+        encoded(name),
+        encoded(description)
+    );
+    Ok(parse_response(&ctx.server.post_form(PATH, form).await?)?)
+}
+
+pub(super) async fn all(ctx: &CommandContext) -> Result<Vec<Received<NamespaceRow>>> {
     let response: DataEnvelope<Option<_>> = ctx.server.get_json(&format!("{PATH}/list")).await?;
     Ok(response.data.unwrap_or_default())
 }

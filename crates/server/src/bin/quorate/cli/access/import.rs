@@ -1,9 +1,7 @@
 //! `quorate access import`: imports users, roles and permissions from Nacos's API or tables.
 
-use std::process::ExitCode;
-
 use anyhow::Result;
-use clap::{ArgGroup, Subcommand};
+use clap::{ArgGroup, Args};
 
 use crate::cli::args::NacosArgs;
 use crate::cli::args::connection::ClientFlags;
@@ -11,41 +9,33 @@ use crate::client::ApiClient;
 use crate::migration::access_tables::{AccessTables, format_report};
 use crate::migration::nacos_client::{NacosClient, USERS};
 use crate::migration::sql_dump;
-use crate::terminal::exit_code::run_command;
 use crate::terminal::output::pretty_json;
 
-#[derive(Debug, Clone, Subcommand)]
-pub(in crate::cli) enum AccessImportCommand {
-    /// Import users, roles and permissions from Nacos
-    #[command(group = ArgGroup::new("origin").args(["from", "users"]).required(true))]
-    Import {
-        #[command(flatten)]
-        nacos: NacosArgs,
-        /// Nacos users table, exported with mysql --batch
-        #[arg(long, value_name = "FILE", requires = "roles")]
-        users: Option<String>,
-        /// Nacos roles table, exported with mysql --batch
-        #[arg(long, value_name = "FILE", requires = "users")]
-        roles: Option<String>,
-        /// Nacos permissions table, exported with mysql --batch
-        #[arg(long, value_name = "FILE", requires = "users")]
-        permissions: Option<String>,
-        /// Show the changes without applying them
-        #[arg(long)]
-        dry_run: bool,
-        /// Overwrite existing users and roles that differ
-        #[arg(long)]
-        replace: bool,
-    },
+#[derive(Debug, Clone, Args)]
+#[command(group = ArgGroup::new("origin").args(["from", "users"]).required(true))]
+pub(in crate::cli) struct AccessImportArgs {
+    #[command(flatten)]
+    nacos: NacosArgs,
+    /// Nacos users table, exported with mysql --batch
+    #[arg(long, value_name = "FILE", requires = "roles")]
+    users: Option<String>,
+    /// Nacos roles table, exported with mysql --batch
+    #[arg(long, value_name = "FILE", requires = "users")]
+    roles: Option<String>,
+    /// Nacos permissions table, exported with mysql --batch
+    #[arg(long, value_name = "FILE", requires = "users")]
+    permissions: Option<String>,
+    /// Show the changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+    /// Overwrite existing users and roles that differ
+    #[arg(long)]
+    replace: bool,
 }
 
-impl AccessImportCommand {
-    pub(in crate::cli) fn run(self, flags: &ClientFlags<'_>) -> ExitCode {
-        run_command(self.perform(flags))
-    }
-
-    async fn perform(self, flags: &ClientFlags<'_>) -> Result<String> {
-        let Self::Import { nacos, users, roles, permissions, dry_run, replace } = self;
+impl AccessImportArgs {
+    pub(super) async fn perform(self, flags: &ClientFlags<'_>) -> Result<String> {
+        let Self { nacos, users, roles, permissions, dry_run, replace } = self;
         let connect_options = flags.connect_options();
         let tables = match &nacos.from {
             Some(url) => {

@@ -45,21 +45,34 @@ pub(super) async fn confirm(
         );
         has_clients || has_rollouts
     };
-    let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    if affects_any && !is_confirmed && is_interactive {
-        ensure!(prompt_choice("Continue? [y/N]", "ny")? == 'y', "canceled; nothing was changed");
+    if affects_any && !is_confirmed && is_interactive() {
+        ask_to_continue()?;
     }
+    Ok(())
+}
+
+pub(super) fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+}
+
+/// Prompts for confirmation, and fails unless the reply is yes.
+pub(super) fn ask_to_continue() -> Result<()> {
+    ensure!(prompt_choice("Continue? [y/N]", "ny")? == 'y', "canceled; nothing was changed");
     Ok(())
 }
 
 /// Names the pending rollouts that a withdrawal of access affects. Returns whether there may be any.
 pub(super) async fn warn_about_rollouts(server: &ApiClient, change: &AccessChange) -> bool {
     let path = format!("{PATH}/preview");
+    // An import only describes the result of other changes, and is not sent afterward.
+    let is_sent = !matches!(change, AccessChange::Import(_));
     let preview = timeout(PREVIEW_TIMEOUT, server.post_json(&path, change)).await;
     let AffectedRollouts { rollouts, hidden } = match preview {
         Ok(Ok(affected)) => affected,
         // The change is about to fail in the same way, and reports the error.
-        Ok(Err(error)) if error_status(&error).is_none_or(|status| status < 429) => return false,
+        Ok(Err(error)) if is_sent && error_status(&error).is_none_or(|status| status < 429) => {
+            return false;
+        }
         Ok(Err(_)) | Err(_) => {
             print_error("warning: cannot list the pending rollouts that this change affects");
             return true;
@@ -87,12 +100,11 @@ fn rollout_warning(rollout: &AffectedRollout) -> String {
 
 /// Prints the number of clients and instances that lose access. Returns whether there may be any.
 async fn warn_about_clients(server: &ApiClient, user: &str, revoked: Revoked) -> bool {
-    let path = format!("{PATH}/clients?user={}", encoded(user));
-    let affected = match timeout(COUNT_TIMEOUT, server.get_json::<AffectedClients>(&path)).await {
-        Ok(Ok(affected)) => Some(affected),
+    let affected = match count_clients(server, user).await {
+        Ok(affected) => affected,
         // The change is about to fail in the same way, and reports the error.
-        Ok(Err(error)) if matches!(error_status(&error), None | Some(403)) => return false,
-        Ok(Err(_)) | Err(_) => None,
+        Err(error) if matches!(error_status(&error), None | Some(403)) => return false,
+        Err(_) => None,
     };
     let counts = affected.map(|it| if revoked == Revoked::All { it.all } else { it.with_password });
     let is_partial = affected.is_some_and(|it| it.is_partial);
@@ -104,7 +116,23 @@ async fn warn_about_clients(server: &ApiClient, user: &str, revoked: Revoked) ->
     true
 }
 
-fn warning(user: &str, counts: Option<ClientCounts>, is_partial: bool, revoked: Revoked) -> String {
+/// Counts the connected clients of a user. Returns `None` after [`COUNT_TIMEOUT`].
+async fn count_clients(server: &ApiClient, user: &str) -> Result<Option<AffectedClients>> {
+    let path = format!("{PATH}/clients?user={}", encoded(user));
+    timeout(COUNT_TIMEOUT, server.get_json(&path)).await.map_or(Ok(None), |it| it.map(Some))
+}
+
+/// Prints the connected clients of a user who loses some permissions, unless there are none.
+pub(super) async fn warn_about_lost_permissions(server: &ApiClient, user: &str) {
+    let affected = count_clients(server, user).await.unwrap_or_default();
+    let counts = affected.map(|it| it.all);
+    let is_partial = affected.is_some_and(|it| it.is_partial);
+    if counts != Some(ClientCounts::default()) || is_partial {
+        print_error(&describe_clients(user, counts, is_partial));
+    }
+}
+
+fn describe_clients(user: &str, counts: Option<ClientCounts>, is_partial: bool) -> String {
     let mut text = match counts {
         Some(ClientCounts { clients, instances }) => format!(
             "warning: this change affects {} and {} of user {user:?}",
@@ -116,6 +144,11 @@ fn warning(user: &str, counts: Option<ClientCounts>, is_partial: bool, revoked: 
     if is_partial {
         text += ", and possibly more, because not all nodes reported their clients";
     }
+    text
+}
+
+fn warning(user: &str, counts: Option<ClientCounts>, is_partial: bool, revoked: Revoked) -> String {
+    let mut text = describe_clients(user, counts, is_partial);
     text += ". Its clients lose access at once, and their instances are removed";
     if revoked == Revoked::Password {
         text += ". For a routine change, pass --overlap 24h and deploy the new password meanwhile";

@@ -14,8 +14,8 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["init", "serve", "doctor", "status", "health", "cluster", "init-secrets", "kubernetes"],
     ),
     ("Data protection", &["backup", "check", "encryption"]),
-    ("Access control", &["auth", "user", "role", "token", "issuer", "audit"]),
-    ("Migration from Nacos", &["migrate", "access"]),
+    ("Access control", &["auth", "access", "user", "role", "token", "issuer", "audit"]),
+    ("Migration from Nacos", &["migrate"]),
     ("Command line", &["login", "logout", "whoami", "completion", "version", "help"]),
 ];
 

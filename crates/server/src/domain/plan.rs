@@ -1,12 +1,13 @@
 //! The plan of an atomic change: its effect on each config, as the caller may see it.
 //!
 //! - [`findings`]: the mistakes and warnings. [`leftovers`]: those that tools leave in any file.
-//!   [`syntax`]: whether a syntax error is new.
+//!   [`syntax`]: whether a syntax error is new. [`added_secrets`]: whether a literal secret is.
 //! - [`refusals`]: the errors that the write would get.
 //!
 //! A caller can put a guess into a plan, and a plan leaves no trace. So without read permission, no
 //! part of a plan depends on the stored content.
 
+mod added_secrets;
 pub(crate) mod findings;
 mod leftovers;
 pub(crate) mod refusals;
@@ -62,6 +63,8 @@ pub(crate) struct PlanOptions {
     pub(crate) is_revealed: bool,
     pub(crate) default_masking: DefaultMasking,
     pub(crate) counts_listeners: bool,
+    /// Whether a literal secret that a change adds is a warning.
+    pub(crate) finds_secrets: bool,
 }
 
 /// The effect of a change on its config. Without read permission, an existing config is never
@@ -197,6 +200,9 @@ impl<'a> Planner<'a> {
         for (item, config) in self.items.iter().zip(&mut configs) {
             config.findings = inspector.inspect(item).await?;
         }
+        if options.finds_secrets {
+            self.add_secrets(&mut configs).await?;
+        }
         self.add_diffs(&mut configs, options, auditor).await?;
         Ok((configs, silent_nodes))
     }
@@ -262,6 +268,18 @@ impl<'a> Planner<'a> {
                 config.rollouts.push(BlockingRollout { id: change.rollout, state: change.state });
             }
         }
+    }
+
+    async fn add_secrets(&self, configs: &mut [PlannedConfig]) -> Result<(), OperationError> {
+        let incoming = self.incoming_rules();
+        for (item, config) in self.items.iter().zip(configs) {
+            let ChangeItem::Publish(publish) = item else { continue };
+            let rules = incoming.get(publish.key.namespace()).cloned();
+            let rules = rules.unwrap_or(NamespaceSecrets::None);
+            let finding = added_secrets::find(&self.state, self.caller, publish, &rules).await?;
+            config.findings.extend(finding);
+        }
+        Ok(())
     }
 
     async fn add_diffs(

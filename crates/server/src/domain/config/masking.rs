@@ -12,6 +12,7 @@ pub(crate) mod detection;
 mod disclosure;
 pub(crate) mod embedded;
 mod names;
+mod plaintext;
 pub(crate) mod rejection;
 pub mod rules;
 #[cfg(test)]

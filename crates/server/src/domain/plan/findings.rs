@@ -60,8 +60,10 @@ impl Finding {
     pub const GROUP_IS_NAMESPACE: &str = "group_is_namespace";
     /// A part of a policy has no effect.
     pub const POLICY: &str = "policy";
+    /// The change adds a secret that is neither a placeholder nor ciphertext.
+    pub const LITERAL_SECRET: &str = "literal_secret";
 
-    fn warning(code: &str, text: String) -> Self {
+    pub(super) fn warning(code: &str, text: String) -> Self {
         Self { code: code.to_owned(), text, ..Self::default() }
     }
 

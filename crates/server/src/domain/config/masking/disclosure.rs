@@ -29,10 +29,33 @@ impl ConfigMasking {
     /// in a comment, or as the value of its data ID. Runs the parser on the calling thread.
     pub fn finds_literal_secret(&self, data_id: &str, version: &ContentVersion) -> bool {
         let Self::Values(rules) = self else { return true };
-        is_named_secret(rules, data_id, version.content_type, &version.content)
-            || in_document(rules, data_id, version)
-                .unwrap_or_else(|_| in_text(rules, &version.text()))
+        !disclosures(rules, data_id, version).is_empty()
     }
+}
+
+/// A part of a content that has a literal secret.
+pub(super) enum Disclosure {
+    /// `key` is the part of the path that a masked view shows, and is empty for the whole content.
+    Value {
+        key: String,
+        value: String,
+    },
+    Comment(String),
+    /// Content that no parser has split into keys and values.
+    Text(String),
+}
+
+pub(super) fn disclosures(
+    rules: &SecretRules,
+    data_id: &str,
+    version: &ContentVersion,
+) -> Vec<Disclosure> {
+    if is_named_secret(rules, data_id, version.content_type, &version.content) {
+        return vec![Disclosure::Value { key: String::new(), value: version.text() }];
+    }
+    in_document(rules, data_id, version).unwrap_or_else(|_| {
+        Vec::from_iter(Some(version.text()).filter(|it| in_text(rules, it)).map(Disclosure::Text))
+    })
 }
 
 /// Returns whether the data ID is the key of a secret, and the content is its value. Seata stores
@@ -58,7 +81,7 @@ pub(super) fn is_named_secret(
 }
 
 /// Examines text that no parser has split into keys and values.
-fn in_text(rules: &SecretRules, text: &str) -> bool {
+pub(super) fn in_text(rules: &SecretRules, text: &str) -> bool {
     // In XML, a closing tag and an empty element would look like assignments to their names.
     static NO_VALUE: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(?:<[\w.:-]+>\s*)?</[\w.:-]+>").expect("a valid pattern"));
@@ -80,7 +103,7 @@ fn in_document(
     rules: &SecretRules,
     data_id: &str,
     version: &ContentVersion,
-) -> Result<bool, UnreadableContent> {
+) -> Result<Vec<Disclosure>, UnreadableContent> {
     // Dubbo and Sentinel publish JSON without a type or an extension.
     let format = DocumentFormat::of(data_id, version.content_type).or_else(|| {
         matches!(version.content.trim_ascii_start(), [b'{' | b'[', ..])
@@ -89,30 +112,48 @@ fn in_document(
     let tree = readers::tree(format, &version.content)?;
     let flat = FlatContent::new(&tree)?;
     let found = detect(rules, KnownStructure::of(data_id), &flat)?;
-    let mut values = flat.values.iter().zip(found);
-    if values.any(|(value, it)| !matches!(it, Concealment::Nothing) && is_literal(rules, value)) {
-        return Ok(true);
+    let mut disclosures = Vec::new();
+    for (value, concealment) in flat.values.iter().zip(found) {
+        let (end, secret) = match concealment {
+            Concealment::Nothing => continue,
+            Concealment::Credentials(url) => (value.path.len(), [url.user_info, url.tail].concat()),
+            Concealment::Value(end) | Concealment::Key(end) => {
+                (end, value.scalar.value.to_string())
+            }
+        };
+        if is_literal(rules, value) {
+            let key = slice(&value.path, ..end).trim_end_matches('.').to_owned();
+            disclosures.push(Disclosure::Value { key, value: secret });
+        }
     }
     let text = version.text();
     let text = text.trim_start_matches(BOM);
-    let has_lost_secret =
-        tree.format == DocumentFormat::Yaml && has_lost_secret(rules, &flat, text);
-    Ok(has_lost_secret || tree.comments.iter().any(|it| in_text(rules, slice(text, it.clone()))))
+    if tree.format == DocumentFormat::Yaml {
+        disclosures.extend(lost_secrets(rules, &flat, text));
+    }
+    let comments = tree.comments.iter().map(|it| slice(text, it.clone()));
+    let comments = comments.filter(|it| in_text(rules, it));
+    disclosures.extend(comments.map(|it| Disclosure::Comment(it.to_owned())));
+    Ok(disclosures)
 }
 
-/// Returns whether YAML reads an unquoted secret as a comment, tag or anchor, and its value as empty.
-fn has_lost_secret(rules: &SecretRules, flat: &FlatContent<'_>, text: &str) -> bool {
+/// Returns the unquoted secrets that YAML reads as a comment, tag or anchor, and their value as empty.
+fn lost_secrets(rules: &SecretRules, flat: &FlatContent<'_>, text: &str) -> Vec<Disclosure> {
     static LOST: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#"(?mR)([\w.-]+)["']?:[ \t]+([#!&]\S+)[ \t]*(?: #.*)?$"#)
             .expect("a valid pattern")
     });
     let empty = flat.values.iter().filter(|it| it.scalar.value.is_empty());
     let empty: BTreeSet<_> = empty.map(|it| last_segment(&it.path)).collect();
-    !empty.is_empty()
-        && LOST.captures_iter(text).any(|found| {
-            let (_, [name, value]) = found.extract();
-            empty.contains(last_segment(name)) && rules.is_secret(name, value)
-        })
+    if empty.is_empty() {
+        return Vec::new();
+    }
+    let lost = LOST.captures_iter(text).filter_map(|found| {
+        let (_, [name, value]) = found.extract();
+        let is_secret = empty.contains(last_segment(name)) && rules.is_secret(name, value);
+        is_secret.then(|| Disclosure::Value { key: name.to_owned(), value: value.to_owned() })
+    });
+    lost.collect()
 }
 
 fn last_segment(path: &str) -> &str {

@@ -66,6 +66,7 @@ pub(crate) fn options(
         is_revealed: parameters.is_reveal()?,
         default_masking: parameters.default_masking()?,
         counts_listeners: parameters.choice("listeners", [("true", true), ("false", false)])?,
+        finds_secrets: parameters.choice("secrets", [("false", false), ("true", true)])?,
     }))
 }
 
@@ -258,7 +259,7 @@ pub(crate) fn refusal(response: &EarlyResponse) -> PlanRefusal {
 pub(crate) mod docs {
     use crate::api::http::native::openapi::prelude::*;
 
-    pub(crate) fn params() -> [Param; 5] {
+    pub(crate) fn params() -> [Param; 6] {
         [
             Param::flag(
                 "plan",
@@ -273,6 +274,8 @@ pub(crate) mod docs {
             )
             .default("all"),
             Param::flag("listeners", "Count the listeners on all nodes").default(true),
+            Param::flag("secrets", "Warn about the literal secrets that the changes add")
+                .default(false),
             Param::reveal(),
             Param::mask(),
         ]

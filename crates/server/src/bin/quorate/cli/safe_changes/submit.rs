@@ -27,7 +27,7 @@ use self::plan::{ChangePlan, PlannedBatch};
 use self::rehearsal::Rehearsal;
 use self::rejection::Refusal;
 use self::report::{PrintedNotes, Submitted, UndoOutput, Verdict};
-use self::request::{Accepted, BatchRequest};
+use self::request::{Accepted, BatchRequest, PlanParts};
 use super::open_rollouts::OpenRollouts;
 use super::rollout::args::RolloutFlags;
 use crate::cli::context::CommandContext;
@@ -47,6 +47,8 @@ pub(in crate::cli) struct Submission {
     pub(in crate::cli) diffs: DiffScope,
     /// Whether the plan counts the listeners even without diffs.
     pub(in crate::cli) counts_listeners: bool,
+    /// Whether the plan warns about the literal secrets that the changes add.
+    pub(in crate::cli) finds_secrets: bool,
     /// Whether the notes on applications that are not reached precede the question and the write.
     pub(in crate::cli) notes_reach_first: bool,
     /// The open rollouts' changes to the configurations whose content the command determines.
@@ -232,8 +234,11 @@ impl Submission {
             open,
             is_dry_run: self.is_dry_run,
             may_spare: aborted.is_none(),
-            diffs: self.diffs,
-            counts_listeners: self.counts_listeners,
+            parts: PlanParts {
+                diffs: self.diffs,
+                counts_listeners: self.counts_listeners,
+                finds_secrets: self.finds_secrets,
+            },
             is_thorough: self.is_dry_run
                 || self.question.is_some()
                 || self.aborts()

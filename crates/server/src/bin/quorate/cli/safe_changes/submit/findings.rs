@@ -1,11 +1,11 @@
 //! Prints the warnings in the server's plan, and stops a command at its mistakes.
 
 use anyhow::{Result, anyhow};
-use quorate::api::native_types::plan::{DiffScope, Finding, PlanReport, PlannedConfig};
+use quorate::api::native_types::plan::{Finding, PlanReport, PlannedConfig};
 use quorate::codec::shell;
 
 use super::plan::PlannedBatch;
-use super::request::BatchRequest;
+use super::request::{BatchRequest, PlanParts};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::{ConfigChange, ConfigPublish};
@@ -104,7 +104,7 @@ async fn fetch(ctx: &CommandContext, changes: &[ConfigChange]) -> Result<PlanRep
     let batch = &PlannedBatch::Configs(changes);
     let flags = &RolloutFlags::default();
     let request = BatchRequest { batch, flags, is_dry_run: true, attaches: false, expected: &[] };
-    Ok(request.plan(ctx, DiffScope::None, false).await?.into_inner().plan.unwrap_or_default())
+    Ok(request.plan(ctx, PlanParts::default()).await?.into_inner().plan.unwrap_or_default())
 }
 
 fn report(ctx: &CommandContext, plan: &PlanReport, force: bool) -> Result<()> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use quorate::api::native_types::plan::{DiffScope, PlanRefusal, PlanReport};
+use quorate::api::native_types::plan::{PlanRefusal, PlanReport};
 use quorate::api::native_types::rollout::RolloutView;
 use quorate::codec::form::encoded;
 use quorate::domain::rollout::progress::RolloutState;
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::plan::{BuildingRoute, PlannedBatch};
 use super::rejection::Refusal;
 use super::report::Verdict;
-use super::request::{Accepted, BatchRequest};
+use super::request::{Accepted, BatchRequest, PlanParts};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
@@ -31,8 +31,7 @@ pub(super) struct Rehearsal<'a> {
     pub(super) is_dry_run: bool,
     /// Whether a rollout that already has the changes is kept instead of aborted.
     pub(super) may_spare: bool,
-    pub(super) diffs: DiffScope,
-    pub(super) counts_listeners: bool,
+    pub(super) parts: PlanParts,
     /// Whether the routes that have no plan get a dry run. Otherwise the real request is their check.
     pub(super) is_thorough: bool,
 }
@@ -87,7 +86,7 @@ impl Rehearsal<'_> {
         request: &BatchRequest<'_>,
         verdict: &mut Verdict,
     ) -> Result<Vec<Refusal>> {
-        let result = request.plan(self.ctx, self.diffs, self.counts_listeners).await?;
+        let result = request.plan(self.ctx, self.parts).await?;
         let plan = result.plan.clone().unwrap_or_default();
         let is_preview = self.is_dry_run && plan.refusals.iter().any(|it| it.status == 403);
         let mut refusals = Vec::new();

@@ -21,6 +21,14 @@ use crate::terminal::output::{plain_text, pluralize};
 /// close the connection during the upload.
 const LARGE_CONTENT_BYTES: usize = 64 << 10;
 
+/// The optional parts of the server's plan.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PlanParts {
+    pub(super) diffs: DiffScope,
+    pub(super) counts_listeners: bool,
+    pub(super) finds_secrets: bool,
+}
+
 /// The response to a batch that the server has accepted.
 pub(super) enum Accepted {
     /// The response of a route that writes, or that builds the changes of a rollout.
@@ -157,8 +165,7 @@ impl BatchRequest<'_> {
     pub(super) async fn plan(
         &self,
         ctx: &CommandContext,
-        diffs: DiffScope,
-        counts_listeners: bool,
+        PlanParts { diffs, counts_listeners, finds_secrets }: PlanParts,
     ) -> Result<Received<ChangesResult>> {
         let (path, body) = self.direct(ctx);
         let parts = match diffs {
@@ -169,7 +176,9 @@ impl BatchRequest<'_> {
             DiffScope::Single => "diffs=single&listeners=false",
             DiffScope::All => "diffs=all",
         };
-        let path = format!("{path}?plan=true&{parts}&mask=built-in&reveal={}", ctx.is_revealed);
+        let secrets = if finds_secrets { "&secrets=true" } else { "" };
+        let path =
+            format!("{path}?plan=true&{parts}{secrets}&mask=built-in&reveal={}", ctx.is_revealed);
         let publishes = self.batch.changes().iter().filter_map(ConfigChange::as_publish);
         let bytes: usize = publishes.map(|it| it.content.len()).sum();
         let too_large = format!(

@@ -6,7 +6,8 @@
 //! - [`search`], [`replace`]: find a text or a key, and change a value everywhere.
 //! - [`history`], [`rollback`], [`restore`]: show and return to earlier versions.
 //! - [`transfer`]: `quorate apply`, `config import` and `config export`.
-//! - [`diff`], [`omissions`], [`name_clashes`]: the diffs and warnings that these commands share.
+//! - [`diff`], [`omissions`], [`name_clashes`], [`secret_files`]: the diffs and checks that these commands
+//!   share.
 
 pub(super) mod args;
 pub(super) mod diff;
@@ -21,6 +22,7 @@ mod replace;
 pub(super) mod restore;
 pub(super) mod rollback;
 mod search;
+mod secret_files;
 pub(crate) mod transfer;
 
 use anyhow::{Result, bail, ensure};

@@ -10,7 +10,6 @@ use quorate::codec::archive::ArchiveItem;
 use quorate_core::content::ContentType;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-use super::resource_name::ResourceName;
 use super::resource_pattern::ResourceNamePattern;
 use crate::terminal::text_file;
 
@@ -132,7 +131,7 @@ pub(crate) struct MetadataFile {
 }
 
 /// The fields of [`UNMANAGED_SECTION`].
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct UnmanagedSection {
     patterns: Vec<String>,
@@ -218,33 +217,9 @@ impl MetadataFile {
         toml::from_str(&text).with_context(|| format!("invalid {}", path.display()))
     }
 
-    /// Writes the file, without the comments that it had.
-    pub(crate) fn write(&self, path: &Path) -> Result<()> {
-        let mut parts = Vec::new();
-        if !self.unmanaged.is_empty() {
-            let patterns = self.unmanaged.iter().map(ResourceNamePattern::text).collect();
-            let section = BTreeMap::from([(UNMANAGED_SECTION, UnmanagedSection { patterns })]);
-            parts.push(toml::to_string(&section)?);
-        }
-        if !self.sections.is_empty() {
-            parts.push(toml::to_string(&self.sections)?);
-        }
-        fs::write(path, parts.join("\n"))
-            .with_context(|| format!("cannot write {}", path.display()))
-    }
-
     /// Returns the patterns of the configurations that the directory does not manage.
     pub(crate) fn unmanaged(&self) -> &[ResourceNamePattern] {
         &self.unmanaged
-    }
-
-    /// Replaces the section of a configuration. Empty metadata removes the section.
-    pub(crate) fn set(&mut self, name: &ResourceName, metadata: FileMetadata) {
-        if metadata == FileMetadata::default() {
-            self.sections.remove(&name.to_string());
-        } else {
-            self.sections.insert(name.to_string(), metadata);
-        }
     }
 
     /// Removes the section of a file and returns it.

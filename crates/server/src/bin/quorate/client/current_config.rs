@@ -37,6 +37,9 @@ pub(crate) struct CurrentConfig {
     /// The time of the last change, in Unix milliseconds.
     #[serde(deserialize_with = "or_default")]
     pub(crate) modify_time: u64,
+    /// The revision of the last change, or 0 if the Nacos route was read.
+    #[serde(skip)]
+    pub(crate) revision: u64,
 }
 
 /// Gives the same result as the Nacos route, which reports some empty fields as null.
@@ -55,6 +58,7 @@ impl From<ConfigWithContent> for CurrentConfig {
             schema: non_empty(config.schema),
             encrypted_data_key: Some(config.encrypted_data_key),
             modify_time: config.time,
+            revision: config.revision,
         }
     }
 }

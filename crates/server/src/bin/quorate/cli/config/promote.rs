@@ -4,7 +4,9 @@
 pub(in crate::cli) mod args;
 mod report;
 
-use std::fs;
+use std::fs::File;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -19,7 +21,7 @@ use serde_json::json;
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
 use super::diff::masked_diff::StoredSide;
 use super::diff::namespaces;
-use super::publishing;
+use super::{publishing, secret_files};
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
@@ -152,7 +154,9 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
             let result = json!({"content": content, "keys": plan.changes});
             return Ok(ctx.format_result(&result, content.to_owned()).into());
         }
-        write_result(file, content, &target, args.common.yes)?;
+        let has_secret = secret_files::has_secret(ctx, &to, &target, content).await?;
+        let mode = if has_secret { 0o600 } else { 0o666 };
+        write_result(file, mode, content, &target, args.common.yes)?;
         let file = file.display().to_string();
         let text = format!("{summary}wrote {file}; {to} is unchanged on the server\n");
         return Ok(ctx.format_result(&json!({"file": file, "keys": plan.changes}), text).into());
@@ -193,9 +197,10 @@ async fn check_pair(
 }
 
 /// Writes the result of a promotion. It is based on the server's target, so it lacks any other
-/// changes that the file has.
+/// changes that the file has. `mode` is that of a new file.
 fn write_result(
     file: &Path,
+    mode: u32,
     content: &str,
     target: &CurrentConfig,
     is_confirmed: bool,
@@ -210,7 +215,10 @@ fn write_result(
          overwrite it",
         file.display()
     );
-    fs::write(file, text_file::match_line_endings(content, Some(local)))
+    let content = text_file::match_line_endings(content, Some(local));
+    let opened = File::options().write(true).create(true).truncate(true).mode(mode).open(file);
+    opened
+        .and_then(|mut opened| opened.write_all(content.as_bytes()))
         .with_context(|| format!("cannot write {}", file.display()))
 }
 

@@ -8,10 +8,15 @@ mod base;
 mod content;
 mod directory;
 mod export;
+mod export_file;
+mod export_history;
 mod export_notes;
+mod export_refusal;
+mod export_tree;
 mod file_names;
 mod import_formats;
 pub(super) mod input;
+mod metadata_edit;
 mod registry;
 mod unmanaged;
 

@@ -84,11 +84,16 @@ pub(in crate::cli) struct ImportArgs {
 }
 
 #[derive(Debug, Clone, Args)]
-#[command(after_help = "A ZIP archive holds one namespace. --group exports only that group.")]
+#[command(
+    after_help = "A ZIP archive holds one namespace. --group exports only that group. In a Git work \
+        tree, writing a literal secret requires --reveal."
+)]
 pub(in crate::cli) struct ExportArgs {
-    /// Directory, a file ending in .zip, or - for a ZIP archive on standard output; existing files are
-    /// overwritten
+    /// Directory, a file ending in .zip, or - for a ZIP archive on standard output
     pub(super) path: PathBuf,
     /// Export only configurations whose data ID or group contains this text
     pub(super) text: Option<String>,
+    /// Overwrite local edits in the directory
+    #[arg(long)]
+    pub(super) force: bool,
 }

@@ -1,8 +1,6 @@
 //! `quorate config export`: writes configurations to a directory or a ZIP archive.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -11,37 +9,43 @@ use quorate::codec::archive::{self, ArchiveItem, Format};
 use quorate::codec::date::zip_time;
 use quorate::codec::form::encoded;
 use quorate::codec::name_filter;
-use quorate::domain::config::masking::{ConfigMasking, ContentVersion};
 use quorate::domain::config::omissions::Omission;
 use quorate::domain::config::registry_gaps::ServiceEndpoints;
 use quorate::domain::operation::config_kind::{BulkOperation, ConfigKind};
 use quorate::platform::clock;
-use quorate_core::content::ContentType;
 use serde::Serialize;
 
 use super::args::ExportArgs;
 use super::directory::{Folder, MAX_UNPACKED_BYTES};
+use super::export_refusal::ExportRefusal;
+use super::export_tree::{TreeExport, TreeOutcome};
 use super::file_names::can_be_file;
 use super::import_formats::{MAX_FILE_BYTES, has_extension};
-use super::unmanaged::UnmanagedConfigs;
-use crate::cli::config::omissions;
+use crate::cli::config::{omissions, secret_files};
 use crate::cli::context::CommandContext;
-use crate::client::config_metadata::{FileMetadata, MetadataFile, content_type_for};
+use crate::client::config_metadata::content_type_for;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
-use crate::terminal::destination::{BinaryStream, Destination, name_of};
+use crate::terminal::destination::{BinaryStream, Destination, PendingFile, name_of};
 use crate::terminal::output::{pluralize, print_error, print_summary};
+use crate::terminal::work_tree;
 
-/// Maximum number of files that the warning about secrets names.
+/// Maximum number of files that a note names.
 const MAX_NAMED_FILES: usize = 10;
 
 /// The `--json` output.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct ExportReport {
     configurations: usize,
     /// The configurations that the directory's `about.toml` excludes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unmanaged: Vec<String>,
+    /// The files of deleted configurations that the export has removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    removed: Vec<String>,
+    /// The other files that have no configuration on the server.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     omissions: Vec<Omission>,
 }
@@ -51,6 +55,8 @@ struct ExportedConfigs {
     names: Vec<ResourceName>,
     /// The total size of their content.
     bytes: usize,
+    /// The names that exist on the server, including those that cannot be exported.
+    listed: BTreeSet<ResourceName>,
 }
 
 impl ExportArgs {
@@ -63,25 +69,28 @@ impl ExportArgs {
             Destination::Directory | Destination::File(_) => None,
         };
         let is_stream = stream.is_some();
-        let mut omitted =
+        let omissions =
             ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
-        let selection = self.select(ctx, &mut omitted).await?;
-        let mut unmanaged = Vec::new();
-        let count = if is_stream || has_extension(&self.path, "zip") {
-            write_archive(ctx, &self.path, stream, &selection, &mut omitted).await
+        let mut report = ExportReport { omissions, ..ExportReport::default() };
+        let selection = self.select(ctx, &mut report.omissions).await?;
+        let result = if is_stream || has_extension(&self.path, "zip") {
+            write_archive(ctx, &self.path, stream, &selection, &mut report.omissions).await
         } else {
-            write_tree(ctx, &self.path, &selection.names, &mut omitted, &mut unmanaged).await
+            self.write_tree(ctx, &selection, &mut report).await
         };
-        omissions::warn(&omitted);
+        omissions::warn(&report.omissions);
         let path = name_of(&self.path);
-        let count = count.with_context(|| format!("cannot export to {path}"))?;
-        let skipped = match unmanaged.len() {
+        report.configurations = result.with_context(|| format!("cannot export to {path}"))?;
+        let skipped = match report.unmanaged.len() {
             0 => String::new(),
             count => format!(", and skipped {count} that about.toml lists as unmanaged"),
         };
-        let summary =
-            format!("exported {} to {path}{skipped}\n", pluralize(count, "configuration"));
-        let report = ExportReport { configurations: count, unmanaged, omissions: omitted };
+        let count = pluralize(report.configurations, "configuration");
+        let mut summary = String::new();
+        for name in &report.removed {
+            summary.push_str(&format!("removed {name}, which was deleted on the server\n"));
+        }
+        summary.push_str(&format!("exported {count} to {path}{skipped}\n"));
         let summary = ctx.format_result(&report, summary);
         if is_stream {
             print_summary(&summary);
@@ -107,6 +116,7 @@ impl ExportArgs {
         let mut names = Vec::new();
         let mut bytes = 0;
         let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
+        let listed_names = listed.iter().map(|row| ResourceName::from(&row.name)).collect();
         let hidden = listed.iter().filter(|row| !row.is_readable()).count();
         if hidden > 0 {
             let hidden = pluralize(hidden, "configuration");
@@ -128,7 +138,7 @@ impl ExportArgs {
         if ctx.group_flag.is_some() || self.text.is_some() {
             omitted.extend(self.unselected_rules(ctx, &names).await?);
         }
-        Ok(ExportedConfigs { names, bytes })
+        Ok(ExportedConfigs { names, bytes, listed: listed_names })
     }
 
     /// Reports the rules that govern the exported configurations, but that the filters leave out.
@@ -148,98 +158,47 @@ impl ExportArgs {
             "the filter excludes it, so a copy lacks these masking, validation or policy rules";
         Ok(rows.iter().map(|row| Omission::skipped(row.name.parts(), "exported", reason)).collect())
     }
+
+    async fn write_tree(
+        &self,
+        ctx: &CommandContext,
+        selection: &ExportedConfigs,
+        report: &mut ExportReport,
+    ) -> Result<usize> {
+        let mut tree = TreeExport::open(ctx, &self.path)?;
+        let mut files = Vec::new();
+        for name in &selection.names {
+            if tree.unmanaged.contains(name) {
+                report.unmanaged.push(name.to_string());
+            } else if can_be_file(name) {
+                files.push(name.clone());
+            } else {
+                print_error(&format!(
+                    "skipped {name}: import ignores files with such names; export to a .zip file \
+                     instead"
+                ));
+            }
+        }
+        let mut count = 0;
+        let mut reader = ctx.read_current(&files);
+        while let Some((name, live)) = reader.next().await? {
+            if exported(name, &live, &mut report.omissions).is_some() {
+                tree.add(name, &live).await?;
+                count += 1;
+            }
+        }
+        let mut absent = tree.file_names(ctx.namespace.as_deref());
+        absent.retain(|name| self.selects(ctx, name) && !selection.listed.contains(name));
+        let TreeOutcome { removed, kept, recreated } = tree.finish(&absent, self.force).await?;
+        note_files("recreated", &recreated, "that had been deleted only locally");
+        note_files("kept", &kept, "without a configuration that you can see on the server");
+        report.removed = removed;
+        report.kept = kept;
+        Ok(count)
+    }
 }
 
-/// Returns the content and metadata of a configuration, or `None` if it was deleted after listing.
-fn exported(
-    name: &ResourceName,
-    live: &CurrentConfig,
-    omitted: &mut Vec<Omission>,
-) -> Option<(String, FileMetadata)> {
-    let content = live.content()?;
-    let endpoints = ServiceEndpoints::of(name.parts(), content.as_bytes());
-    omitted.extend(endpoints.map(|it| it.omission(name.parts(), "are not exported")));
-    Some((content.to_owned(), live.explicit_metadata(name)))
-}
-
-async fn write_tree(
-    ctx: &CommandContext,
-    root: &Path,
-    names: &[ResourceName],
-    omitted: &mut Vec<Omission>,
-    unmanaged: &mut Vec<String>,
-) -> Result<usize> {
-    let metadata_path = MetadataFile::path_in(root)?;
-    let original = MetadataFile::read(&metadata_path)?;
-    let patterns = UnmanagedConfigs::above(root)?.and(&original);
-    let mut metadata_file = original.clone();
-    let mut with_secrets = Vec::new();
-    let mut files = Vec::new();
-    for name in names {
-        if patterns.contains(name) {
-            unmanaged.push(name.to_string());
-            continue;
-        }
-        if !can_be_file(name) {
-            print_error(&format!(
-                "skipped {name}: import ignores files with such names; export to a .zip file instead"
-            ));
-            continue;
-        }
-        files.push(name.clone());
-    }
-    // Track the written files by inode, because two names can refer to one file, for example on a
-    // case-insensitive file system.
-    let mut written = BTreeMap::new();
-    let file_id = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino()));
-    let mut reader = ctx.read_current(&files);
-    while let Some((name, live)) = reader.next().await? {
-        let Some((content, metadata)) = exported(name, &live, omitted) else { continue };
-        let directory = root.join(&name.namespace).join(&name.group);
-        let path = directory.join(&name.name);
-        if let Some(other) = file_id(&path).ok().and_then(|id| written.get(&id)) {
-            bail!(
-                "{other} and {name} map to the same file, through a link or because the file \
-                 system ignores case; export to a .zip file instead"
-            );
-        }
-        let id = fs::create_dir_all(&directory)
-            .and_then(|()| fs::write(&path, &content))
-            .and_then(|()| file_id(&path));
-        written.insert(id.with_context(|| format!("cannot write {}", path.display()))?, name);
-        if has_secret(ctx, name, content, &metadata).await {
-            with_secrets.push(name.to_string());
-        }
-        metadata_file.set(name, metadata);
-    }
-    warn_about_secrets(&with_secrets, &metadata_path);
-    // Rewriting the file drops its comments.
-    if metadata_file != original {
-        metadata_file.write(&metadata_path)?;
-    }
-    Ok(written.len())
-}
-
-/// Returns whether content has a secret, by the namespace's masking rules or else the built-in ones.
-async fn has_secret(
-    ctx: &CommandContext,
-    name: &ResourceName,
-    content: String,
-    metadata: &FileMetadata,
-) -> bool {
-    // Rules name secret keys, but have no values.
-    if ConfigKind::by_name(name.parts()) == ConfigKind::Rules {
-        return false;
-    }
-    // The result is only a warning, so a failure to read the rules does not fail the export.
-    let masking = ctx.masking(name).await.ok().flatten().unwrap_or_else(ConfigMasking::built_in);
-    let content_type = metadata.content_type.as_deref().unwrap_or(content_type_for(&name.name));
-    let content_type = ContentType::parse_or_text(content_type);
-    masking
-        .finds_literal_secret(&name.name, &ContentVersion { content: content.into(), content_type })
-}
-
-fn warn_about_secrets(names: &[String], metadata_path: &Path) {
+fn note_files(verb: &str, names: &[String], description: &str) {
     if names.is_empty() {
         return;
     }
@@ -247,20 +206,27 @@ fn warn_about_secrets(names: &[String], metadata_path: &Path) {
     if names.len() > MAX_NAMED_FILES {
         named.push(format!("and {} more", names.len() - MAX_NAMED_FILES));
     }
-    print_error(&format!(
-        "warning: wrote secrets to {}: {}. To keep them out of Git, move the secrets to one \
-         configuration, list it in the [unmanaged] section of {}, and delete its file",
-        pluralize(names.len(), "file"),
-        named.join(", "),
-        metadata_path.display()
-    ));
+    let files = pluralize(names.len(), "file");
+    print_error(&format!("note: {verb} {files} {description}: {}", named.join(", ")));
+}
+
+/// Returns the content of a configuration, or `None` if it was deleted after listing.
+fn exported<'a>(
+    name: &ResourceName,
+    live: &'a CurrentConfig,
+    omitted: &mut Vec<Omission>,
+) -> Option<&'a str> {
+    let content = live.content()?;
+    let endpoints = ServiceEndpoints::of(name.parts(), content.as_bytes());
+    omitted.extend(endpoints.map(|it| it.omission(name.parts(), "are not exported")));
+    Some(content)
 }
 
 async fn write_archive(
     ctx: &CommandContext,
     path: &Path,
     stream: Option<BinaryStream>,
-    ExportedConfigs { names, bytes }: &ExportedConfigs,
+    ExportedConfigs { names, bytes, .. }: &ExportedConfigs,
     omitted: &mut Vec<Omission>,
 ) -> Result<usize> {
     let namespaces: BTreeSet<_> = names.iter().map(|name| name.namespace.as_str()).collect();
@@ -280,9 +246,14 @@ async fn write_archive(
         bytes.div_ceil(1 << 20)
     );
     let mut items = Vec::new();
+    let mut with_secrets = Vec::new();
     let mut reader = ctx.read_current(names);
     while let Some((name, live)) = reader.next().await? {
-        let Some((content, metadata)) = exported(name, &live, omitted) else { continue };
+        let Some(content) = exported(name, &live, omitted) else { continue };
+        if stream.is_none() && secret_files::has_secret(ctx, name, &live, content).await? {
+            with_secrets.push(name);
+        }
+        let metadata = live.explicit_metadata(name);
         if metadata.r#use.is_some() || metadata.effect.is_some() || metadata.schema.is_some() {
             print_error(&format!(
                 "{name}: a ZIP archive cannot store the use, effect and schema fields; export to a \
@@ -292,7 +263,7 @@ async fn write_archive(
         items.push(ArchiveItem {
             group: name.group.clone(),
             data_id: name.name.clone(),
-            content: content.into(),
+            content: content.to_owned().into(),
             kind: metadata.content_type.unwrap_or_else(|| content_type_for(&name.name).to_owned()),
             app: metadata.app,
             tags: metadata.tags,
@@ -307,9 +278,28 @@ async fn write_archive(
         .context("the archive could not be imported again, so export to a directory instead")?;
     match stream {
         Some(mut stream) => stream.write(&bytes).and_then(|()| stream.finish())?,
-        None => fs::write(path, bytes)?,
+        None => write_archive_file(ctx, path, &bytes, &with_secrets)?,
     }
     Ok(count)
+}
+
+fn write_archive_file(
+    ctx: &CommandContext,
+    path: &Path,
+    archive: &[u8],
+    with_secrets: &[&ResourceName],
+) -> Result<()> {
+    let Destination::File(target) = Destination::of(path)? else {
+        bail!("{} is not a regular file", path.display());
+    };
+    let resolved = work_tree::resolve(&target);
+    let secrets: Vec<_> = with_secrets.iter().map(|name| (*name, resolved.as_path())).collect();
+    let mut refusal = ExportRefusal::default();
+    refusal.add_secrets(ctx, &secrets);
+    refusal.check("Choose a path that Git ignores, or pass --reveal to write them")?;
+    let mut file = PendingFile::create(target)?;
+    file.write(archive)?;
+    Ok(file.commit()?)
 }
 
 fn check_importable(path: &Path, archive: &[u8], count: usize) -> Result<()> {

@@ -10,8 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::file_names::NOTES_DIRECTORY;
 use super::unmanaged::spellings;
+use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::ResourceName;
+use crate::terminal::file_transaction::{FileAction, FileChange};
 use crate::terminal::output::print_error;
+use crate::terminal::work_tree;
 
 const NOTES_FILE: &str = "exports.json";
 
@@ -20,6 +23,13 @@ const NOTES_FILE: &str = "exports.json";
 pub(super) struct ExportedVersion {
     pub(super) revision: u64,
     pub(super) md5: String,
+    /// Its section of `about.toml`.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    pub(super) metadata: FileMetadata,
+}
+
+fn is_empty(metadata: &FileMetadata) -> bool {
+    *metadata == FileMetadata::default()
 }
 
 /// The exported versions, by `NAMESPACE/GROUP/DATA-ID`.
@@ -73,6 +83,40 @@ impl ExportNotes {
         };
         print_error(&format!("warning: ignoring the export's notes {}: {problem}", path.display()));
         Ok(Self::default())
+    }
+
+    pub(super) fn get(&self, name: &ResourceName) -> Option<&ExportedVersion> {
+        self.configs.get(&name.to_string())
+    }
+
+    pub(super) fn set(&mut self, name: &ResourceName, version: Option<ExportedVersion>) {
+        match version {
+            Some(version) => self.configs.insert(name.to_string(), version),
+            None => self.configs.remove(&name.to_string()),
+        };
+    }
+
+    /// Returns the changes that store the notes in a tree, and hide them from Git.
+    ///
+    /// # Errors
+    /// The notes cannot be serialized.
+    pub(super) fn changes(&self, root: &Path) -> Result<Vec<FileChange>> {
+        let directory = work_tree::resolve(&root.join(NOTES_DIRECTORY));
+        let mut changes = Vec::new();
+        if self.configs.is_empty() && !directory.exists() {
+            return Ok(changes);
+        }
+        let mut add = |name: &str, content: Vec<u8>, write: fn(Vec<u8>) -> FileAction| {
+            let path = directory.join(name);
+            if fs::read(&path).ok().is_none_or(|old| old != content) {
+                let seen = fs::symlink_metadata(&path).ok();
+                changes.push(FileChange { path, seen, action: write(content) });
+            }
+        };
+        add(".gitignore", b"*\n".to_vec(), FileAction::Write);
+        // An MD5 helps to guess a secret.
+        add(NOTES_FILE, serde_json::to_vec(self)?, FileAction::WritePrivate);
+        Ok(changes)
     }
 
     /// Returns whether an export wrote exactly this version of the server's configuration.

@@ -1,0 +1,122 @@
+//! Asks Git about files: which are ignored, and which content is committed.
+//!
+//! `git status` and `git diff` would run the filters that a repository configures, and overlook files
+//! that are marked as unchanged. The commands here run nothing that a repository names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{fs, thread};
+
+use anyhow::{Context as _, Result, ensure};
+
+/// Returns the absolute path without symbolic links. The file and its directories need not exist.
+pub(crate) fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolved = path.ancestors().find_map(|ancestor| {
+        let mut resolved = fs::canonicalize(ancestor).ok()?;
+        resolved.extend(path.strip_prefix(ancestor).ok()?);
+        Some(resolved)
+    });
+    resolved.unwrap_or(path)
+}
+
+/// Groups [resolved](resolve) paths by their work tree, and omits those outside any.
+fn by_work_tree<'a>(paths: impl Iterator<Item = &'a Path>) -> BTreeMap<&'a Path, Vec<&'a Path>> {
+    let mut trees: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for path in paths {
+        if let Some(root) = path.ancestors().skip(1).find(|it| it.join(".git").exists()) {
+            trees.entry(root).or_default().push(path);
+        }
+    }
+    trees
+}
+
+/// Returns a path as Git expects it. The prefix keeps a leading colon from being read as syntax.
+fn relative(root: &Path, path: &Path) -> Vec<u8> {
+    [b"./".as_slice(), path.strip_prefix(root).unwrap_or(path).as_os_str().as_bytes()].concat()
+}
+
+/// Returns those of the [resolved](resolve) paths that `git add` would add: they are in a work tree,
+/// and not ignored.
+///
+/// # Errors
+/// A path is in a work tree, and Git is missing or fails.
+pub(crate) fn committable<'a>(paths: impl Iterator<Item = &'a Path>) -> Result<BTreeSet<&'a Path>> {
+    let mut committable = BTreeSet::new();
+    for (root, paths) in by_work_tree(paths) {
+        let input: Vec<u8> =
+            paths.iter().flat_map(|path| relative(root, path).into_iter().chain([0])).collect();
+        let output = git(root, &["check-ignore", "-z", "--stdin"], &input)?;
+        let ignored: BTreeSet<_> = output.split(|it| *it == 0).collect();
+        let is_ignored = |path: &Path| ignored.contains(relative(root, path).as_slice());
+        committable.extend(paths.into_iter().filter(|path| !is_ignored(path)));
+    }
+    Ok(committable)
+}
+
+/// Returns the content that `HEAD` has for each of the [resolved](resolve) paths, if it has any.
+///
+/// # Errors
+/// A path is in a work tree, and Git is missing or fails.
+pub(crate) fn committed<'a>(
+    paths: impl Iterator<Item = &'a Path>,
+) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let mut contents = BTreeMap::new();
+    for (root, mut paths) in by_work_tree(paths) {
+        // Git reads one name per line.
+        paths.retain(|path| !relative(root, path).iter().any(u8::is_ascii_control));
+        let line = |path: &Path| [b"HEAD:".as_slice(), &relative(root, path), b"\n"].concat();
+        let input: Vec<u8> = paths.iter().flat_map(|path| line(path)).collect();
+        let output = git(root, &["cat-file", "--batch=%(objectsize)"], &input)?;
+        let mut rest = output.as_slice();
+        for path in paths {
+            let (content, next) = split_object(rest).context("git cat-file ended early")?;
+            contents.extend(content.map(|it| (path.to_owned(), it.to_vec())));
+            rest = next;
+        }
+    }
+    Ok(contents)
+}
+
+/// Splits the first object from the output of `git cat-file`. A missing one has no size.
+fn split_object(output: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+    let (header, rest) = output.split_at(output.iter().position(|it| *it == b'\n')? + 1);
+    let Ok(size) = String::from_utf8_lossy(header).trim().parse::<usize>() else {
+        return Some((None, rest));
+    };
+    let (content, rest) = rest.split_at_checked(size)?;
+    Some((Some(content), rest.get(1..)?))
+}
+
+fn git(root: &Path, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>> {
+    let mut command = Command::new("git");
+    command.arg("-C").arg(root).args(["-c", "core.fsmonitor=", "-c", "core.hooksPath=/dev/null"]);
+    // In a hook, these name the hook's repository.
+    for variable in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
+        command.env_remove(variable);
+    }
+    // A partial clone would fetch missing objects, through a program that it can configure.
+    command.env("GIT_NO_LAZY_FETCH", "1").env("GIT_ALLOW_PROTOCOL", "none");
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let failure = || format!("cannot run git in the work tree {}", root.display());
+    let mut child = command.spawn().with_context(failure)?;
+    let stdin = child.stdin.take();
+    let output = thread::scope(|scope| {
+        // If Git stops reading, its exit status tells why.
+        scope.spawn(move || drop(stdin.map(|mut stdin| stdin.write_all(input))));
+        child.wait_with_output()
+    });
+    let output = output.with_context(failure)?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    // `check-ignore` exits with 1 if nothing is ignored.
+    ensure!(
+        matches!(output.status.code(), Some(0 | 1)),
+        "git failed in the work tree {}: {}",
+        root.display(),
+        stderr.lines().next().unwrap_or("no message")
+    );
+    Ok(output.stdout)
+}

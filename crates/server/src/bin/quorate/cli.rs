@@ -117,7 +117,7 @@ enum RootCommand {
     Namespace(RemoteArgs<NamespacedArgs<NamespaceCommand>>),
     /// Apply a directory of configuration files atomically
     #[command(mut_arg("json", json_help(DATA_JSON_HELP)))]
-    Apply(RemoteArgs<RevealArgs<ApplyArgs>>),
+    Apply(RemoteArgs<ApplyArgs>),
     /// Follow, approve and control staged, scheduled and protected changes
     #[command(alias = "rollouts", mut_arg("json", json_help(DATA_JSON_HELP)))]
     Rollout(RemoteArgs<NamespacedArgs<RolloutCommand>>),
@@ -229,7 +229,7 @@ impl RootCommand {
             Self::Mcp(args) => args.run(env, McpArgs::run),
             Self::AgentCard(args) => args.run(env, AgentCardArgs::run),
             Self::Namespace(args) => args.run(env, NamespacedArgs::run),
-            Self::Apply(args) => args.run(env, RevealArgs::run),
+            Self::Apply(args) => args.run(env, ApplyArgs::run),
             Self::Rollout(args) => args.run(env, NamespacedArgs::run),
             Self::Watch(args) => args.run(env, api_command::run),
             Self::Endpoint(args) => args.run(env, api_command::run),

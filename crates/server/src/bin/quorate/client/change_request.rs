@@ -1,5 +1,6 @@
 //! The changes that the CLI sends to `POST /quorate/v1/changes`.
 
+use quorate::api::native_types::applied::AppliedDigests;
 use quorate::api::native_types::config::{ConfigName, ConfigSummary};
 use quorate_core::content::Md5;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
@@ -46,13 +47,16 @@ pub(crate) enum ConfigChange {
         #[serde(flatten)]
         name: ConfigName,
         expected_md5: Option<String>,
+        /// Whether the change also deletes the apply record.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        forget_applied: bool,
     },
 }
 
 impl ConfigChange {
     /// Deletes a configuration if it has `expected_md5`, or unconditionally for `None`.
     pub(crate) fn remove(name: &ResourceName, expected_md5: Option<String>) -> Self {
-        Self::Remove { name: name.into(), expected_md5 }
+        Self::Remove { name: name.into(), expected_md5, forget_applied: false }
     }
 
     /// Returns whether the change publishes a namespace's policy.
@@ -89,6 +93,9 @@ pub(crate) struct ConfigPublish {
     pub(crate) expected_md5: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) only: Option<&'static str>,
+    /// The apply record that the change also writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) applied: Option<AppliedDigests>,
 }
 
 impl ConfigPublish {
@@ -104,7 +111,7 @@ impl ConfigPublish {
             field.get_or_insert_default();
         }
         let only = expected_md5.is_none().then_some("new");
-        Self { name: name.into(), content, metadata, expected_md5, only }
+        Self { name: name.into(), content, metadata, expected_md5, only, applied: None }
     }
 
     /// Makes the publish create its configuration.

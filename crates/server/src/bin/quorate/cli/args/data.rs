@@ -31,7 +31,7 @@ pub(in crate::cli) struct GroupFlag {
     pub(in crate::cli) group: Option<String>,
 }
 
-fn parse_group(group: &str) -> Result<String, &'static str> {
+pub(in crate::cli) fn parse_group(group: &str) -> Result<String, &'static str> {
     if group.contains('/') { Err("a group cannot contain \"/\"") } else { Ok(group.to_owned()) }
 }
 

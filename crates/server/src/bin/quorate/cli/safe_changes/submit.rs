@@ -182,6 +182,11 @@ pub(in crate::cli) async fn submit(
         verdict = submission.rehearse(ctx, &plan.batches(), Some(BTreeSet::new())).await?;
         plan.review(ctx, &verdict.plan)?;
     }
+    // The MD5 would not reveal a change of metadata between the command's read and the server's plan.
+    for version in verdict.expected.iter_mut().flatten() {
+        let name = ResourceName::new(&version.namespace, &version.group, &version.data_id);
+        version.revision = plan.compared_revision(&name).unwrap_or(version.revision);
+    }
     let batches = plan.batches();
     let resume_arguments = plan.resume_arguments();
     let accepted = submission.send(ctx, &batches, &verdict.expected, &resume_arguments).await?;

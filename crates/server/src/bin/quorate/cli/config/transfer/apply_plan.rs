@@ -2,23 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Result;
-use quorate::api::native_types::config::ConfigSummary;
+use quorate::api::native_types::applied::AppliedUpdate;
 use quorate::api::native_types::plan::{PlanReport, PlannedAction};
 use quorate::domain::config::omissions::{Omission, OmissionReason};
-use quorate::domain::operation::config_kind::BulkOperation;
-use quorate::domain::operation::dubbo::has_dubbo_name;
+use quorate::domain::operation::dubbo::{has_dubbo_name, is_published_by_dubbo};
 use serde::Serialize;
 
-use super::base::{BaseCheck, Conflict};
-use super::file_names::can_be_file;
+use super::base::Conflict;
 use super::input::TransferInput;
 use crate::cli::config::omissions;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::submit::plan_text;
 use crate::cli::safe_changes::submit::report::Written;
 use crate::client::change_request::ConfigChange;
-use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, pluralize, pretty_json};
@@ -40,8 +36,18 @@ pub(super) struct ApplyPlan {
     pub(super) omissions: Vec<Omission>,
     /// The documents of the versions that the input removes from their version indexes.
     pub(super) unlisted: BTreeSet<ResourceName>,
-    /// The configurations that `--base` forbids to write. A plan that has any is not used.
+    /// The changes that would lose a version on the server. A plan that has any is not written.
     pub(super) conflicts: Vec<Conflict>,
+    /// The deletions that an unmanaged pattern narrowly misses, each with that pattern.
+    pub(super) near_misses: Vec<(ResourceName, String)>,
+    /// The revisions that the changes were planned for, of the configurations that exist.
+    pub(super) revisions: BTreeMap<ResourceName, u64>,
+    /// The updates of apply records that no change carries.
+    pub(super) record_updates: Vec<AppliedUpdate>,
+    /// Whether the cluster's feature level has no apply records.
+    pub(super) lacks_records: bool,
+    /// The configurations that have a name like Dubbo's data, but other content.
+    dubbo_lookalikes: BTreeSet<ResourceName>,
 }
 
 enum PlanLine {
@@ -67,14 +73,51 @@ struct ApplyReport<'a> {
 }
 
 impl ApplyPlan {
+    /// Starts a plan with the entries of the input that are not applied.
+    pub(super) fn skipping(input: &TransferInput) -> Self {
+        let mut plan = Self::default();
+        for name in &input.unmanaged_files {
+            let line = format!("! skipped {name}: about.toml lists it as unmanaged");
+            plan.record("unmanaged", name, &line);
+        }
+        for path in &input.ignored {
+            plan.record("ignored", path, &format!("! ignored {path}"));
+        }
+        for name in &input.empty {
+            plan.record("empty", name, &format!("! skipped {name}: the value is empty"));
+        }
+        for problem in &input.invalid {
+            plan.record("invalid", problem, &format!("! skipped {problem}"));
+        }
+        plan
+    }
+
     pub(super) fn record(&mut self, outcome: &'static str, entry: &impl ToString, line: &str) {
         self.lines.push(PlanLine::Text(escape_control_chars(line) + "\n"));
         self.outcomes.entry(outcome).or_default().push(entry.to_string());
     }
 
-    /// Records a difference in a configuration that Dubbo publishes. The text only counts them.
-    pub(super) fn leave_to_dubbo(&mut self, name: &ResourceName) {
-        self.outcomes.entry(DUBBO_OUTCOME).or_default().push(name.to_string());
+    /// Notes the content of a configuration, or of its file if nothing is stored.
+    pub(super) fn classify(&mut self, name: &ResourceName, content: &str) {
+        if has_dubbo_name(name.parts()) && !is_published_by_dubbo(name.parts(), content) {
+            self.dubbo_lookalikes.insert(name.clone());
+        }
+    }
+
+    /// Returns whether Dubbo publishes a configuration. The name decides if the content is unknown.
+    pub(super) fn belongs_to_dubbo(&self, name: &ResourceName) -> bool {
+        has_dubbo_name(name.parts()) && !self.dubbo_lookalikes.contains(name)
+    }
+
+    /// Records a difference in a configuration that Dubbo publishes. The text names it only if its file
+    /// `is_edited`.
+    pub(super) fn leave_to_dubbo(&mut self, name: &ResourceName, is_edited: bool) {
+        if is_edited {
+            let line = format!("! skipped {name}: Dubbo publishes it, so its file is not applied");
+            self.record(DUBBO_OUTCOME, name, &line);
+        } else {
+            self.outcomes.entry(DUBBO_OUTCOME).or_default().push(name.to_string());
+        }
     }
 
     pub(super) fn count_left_to_dubbo(&mut self) {
@@ -82,25 +125,12 @@ impl ApplyPlan {
         self.lines.push(PlanLine::Text(omissions::dubbo_line(count)));
     }
 
-    /// Returns whether `--base` allows a write over `live`, and otherwise records the conflict.
-    pub(super) fn check_base(
-        &mut self,
-        base: Option<&BaseCheck<'_>>,
-        name: &ResourceName,
-        live: &CurrentConfig,
-    ) -> bool {
-        let is_conflict = base.is_some_and(|base| base.is_conflict(name, live));
-        if is_conflict {
-            self.conflicts.push(Conflict { name: name.clone(), exists: live.content().is_some() });
-        }
-        !is_conflict
-    }
-
-    /// Adds a change. `exists` tells whether its configuration does.
-    pub(super) fn add(&mut self, change: ConfigChange, exists: bool) {
+    /// Adds a change. `revision` is that of its configuration, if it exists.
+    pub(super) fn add(&mut self, change: ConfigChange, revision: Option<u64>) {
+        self.revisions.extend(revision.map(|it| (change.name(), it)));
         let outcome = match change.as_publish() {
             None => "removed",
-            Some(_) if exists => "changed",
+            Some(_) if revision.is_some() => "changed",
             Some(_) => "created",
         };
         self.outcomes.entry(outcome).or_default().push(change.name().to_string());
@@ -132,58 +162,6 @@ impl ApplyPlan {
         });
         self.text = lines.collect();
         self.has_unreachable_node = plan.silent_nodes > 0;
-    }
-
-    /// Plans the deletion of the configurations in `unmatched`, which have no file in the input.
-    pub(super) async fn prune(
-        &mut self,
-        ctx: &CommandContext,
-        input: &TransferInput,
-        unmatched: BTreeMap<ResourceName, ConfigSummary>,
-        base: Option<&BaseCheck<'_>>,
-    ) -> Result<()> {
-        let ignored: BTreeSet<_> =
-            input.ignored.iter().filter_map(|path| path.rsplit('/').next()).collect();
-        let mut pruned = Vec::new();
-        for (name, row) in unmatched {
-            if input.unmanaged.contains(&name) {
-                continue;
-            }
-            if has_dubbo_name(name.parts()) {
-                self.leave_to_dubbo(&name);
-                continue;
-            }
-            let exclusion = if !row.is_readable() {
-                Some("you may see it only masked")
-            } else if !can_be_file(&name) {
-                Some("its name cannot be a file name, or is that of a system file")
-            } else {
-                row.kind()
-                    .exclusion(BulkOperation::Prune)
-                    .filter(|_| !self.unlisted.contains(&name))
-            };
-            if let Some(reason) = exclusion {
-                self.omissions.push(Omission::skipped(name.parts(), "pruned", reason));
-                continue;
-            }
-            // Keep the configuration if an ignored file has its name, because that file may just be
-            // misplaced.
-            if ignored.contains(name.name.as_str()) {
-                let line = format!("! {name} not deleted: an ignored file has the same name");
-                self.record("kept", &name, &line);
-                continue;
-            }
-            pruned.push((name, row.md5));
-        }
-        // Only the comparison with the base needs the contents.
-        let names = pruned.iter().filter(|_| base.is_some()).map(|(name, _)| name.clone());
-        let mut stored = ctx.read_latest(&names.collect::<Vec<_>>()).await?;
-        for (name, md5) in pruned {
-            if self.check_base(base, &name, &stored.remove(&name).unwrap_or_default()) {
-                self.add(ConfigChange::remove(&name, md5), true);
-            }
-        }
-        Ok(())
     }
 
     /// Adds the omissions that the server reported for the batches, except those that the plan has and

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::import_formats::FileFormat;
-use crate::cli::args::data::NoteFlag;
+use crate::cli::args::data::{NamespaceFlag, NoteFlag, parse_group};
+use crate::cli::args::output::OUTPUT_ORDER;
 use crate::cli::safe_changes::rollout::args::{ApprovalFlag, RolloutFlags};
 
 /// The flags that `apply` and `import` share.
@@ -14,7 +15,8 @@ pub(in crate::cli) struct TransferFlags {
     /// Show the changes without making them
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Publish despite a recognized mistake, such as a new syntax error or merge conflict markers
+    /// Publish despite a recognized mistake, such as a new syntax error or merge conflict markers; for
+    /// apply, also overwrite changes that were made on the server
     #[arg(long)]
     pub(super) force: bool,
     /// Encoding of files without a byte order mark, such as gbk or latin1 [default: utf-8]
@@ -34,20 +36,35 @@ pub(in crate::cli) struct TransferFlags {
         file names as data IDs. An optional about.toml in the directory sets the type, description, \
         tags and app of each file, and lists the configurations to leave alone as patterns in its \
         [unmanaged] section. The mappings and metadata that Dubbo publishes are never overwritten or \
-        deleted."
+        deleted.\n\n\
+        The cluster records what a directory's apply has written. The command fails instead of \
+        overwriting, deleting or recreating a configuration that has changed on the server since then, \
+        or that has no record. A single file overwrites its configuration."
 )]
 pub(in crate::cli) struct ApplyArgs {
     /// Directory or file to apply
     #[arg(long = "folder", short = 'f', alias = "file")]
     pub(super) path: PathBuf,
-    /// Delete configurations that have no file, in the directory's namespaces or, for a flat
-    /// directory, in --group
+    /// Delete configurations that have no file, in the directory's namespaces, and in --group if
+    /// that is set
     #[arg(long)]
     pub(super) prune: bool,
-    /// Directory that was last applied; fail instead of overwriting what has changed on the server
-    /// since then
+    /// Directory that was last applied, to use instead of the cluster's records
     #[arg(long, value_name = "DIR")]
     pub(super) base: Option<PathBuf>,
+    /// With --dry-run, exit with 1 if the server differs from the files, and with 2 on an error
+    #[arg(long, requires = "dry_run", conflicts_with = "abort_rollouts")]
+    pub(super) exit_code: bool,
+    #[command(flatten)]
+    pub(super) namespace: NamespaceFlag,
+    /// Group of a flat directory or a file; for a tree, a group to apply (repeatable) [default:
+    /// DEFAULT_GROUP; for a tree, all groups]
+    #[arg(long, short, value_name = "NAME", value_parser = parse_group)]
+    #[arg(display_order = OUTPUT_ORDER + 1)]
+    pub(super) group: Vec<String>,
+    /// Show secrets in the diffs; audited if the namespace has masking rules
+    #[arg(long, display_order = OUTPUT_ORDER + 2)]
+    pub(super) reveal: bool,
     #[command(flatten)]
     pub(super) rollout: RolloutFlags,
     #[command(flatten)]

@@ -24,21 +24,27 @@ pub(super) fn content_for(
     config: &InputConfig,
     stored: Option<&str>,
 ) -> String {
-    adapt(layout, name, config, stored, |until| {
-        print_error(&format!(
-            "note: {name} keeps its freeze until {until}; to end it, run `quorate namespace unfreeze`"
-        ));
-    })
+    if *layout == Layout::Export {
+        return config.content.clone();
+    }
+    let policy = stored.filter(|_| is_policy(name));
+    let merged = policy.and_then(|stored| keep_freezes(name, &config.content, stored));
+    merged.unwrap_or_else(|| text_file::match_line_endings(&config.content, stored))
 }
 
-/// Returns whether applying a file would change nothing.
-pub(super) fn matches_stored(
-    layout: &Layout,
-    name: &ResourceName,
-    config: &InputConfig,
-    live: &CurrentConfig,
-) -> bool {
-    is_up_to_date(&adapt(layout, name, config, live.content(), |_| {}), &config.metadata, live)
+pub(super) fn is_policy(name: &ResourceName) -> bool {
+    name.group == POLICY_GROUP && name.name == POLICY_DATA_ID
+}
+
+/// Returns whether a policy's freeze has ended for good.
+pub(super) fn has_expired(freeze: &Value) -> bool {
+    parse_freeze(freeze, "").is_ok_and(|it| it.window.is_over(clock::unix_ms()))
+}
+
+/// Returns the format in which a redelivery would read the server's version.
+pub(super) fn stored_format(name: &ResourceName, live: &CurrentConfig) -> Option<DocumentFormat> {
+    let kind = ContentType::parse_or_text(live.content_type.as_deref().unwrap_or_default());
+    DocumentFormat::of(&name.name, kind)
 }
 
 /// Returns whether the server has a file with the newlines that redeliveries have appended.
@@ -48,38 +54,20 @@ pub(super) fn is_redelivered(
     live: &CurrentConfig,
 ) -> bool {
     let Some(stored) = live.content() else { return false };
-    let kind = ContentType::parse_or_text(live.content_type.as_deref().unwrap_or_default());
-    let Some(format) = DocumentFormat::of(&name.name, kind) else { return false };
+    let Some(format) = stored_format(name, live) else { return false };
     let with_lf = |text| text_file::match_line_endings(text, None);
     is_padded(format, &with_lf(&config.content), &with_lf(stored))
         && is_up_to_date(stored, &config.metadata, live)
 }
 
-/// Implements [`content_for`]. `on_freeze` receives the end of each freeze that only the server has.
-fn adapt(
-    layout: &Layout,
-    name: &ResourceName,
-    config: &InputConfig,
-    stored: Option<&str>,
-    on_freeze: impl Fn(&Value),
-) -> String {
-    if *layout == Layout::Export {
-        return config.content.clone();
-    }
-    let policy = stored.filter(|_| name.group == POLICY_GROUP && name.name == POLICY_DATA_ID);
-    let merged = policy.and_then(|stored| keep_freezes(&config.content, stored, on_freeze));
-    merged.unwrap_or_else(|| text_file::match_line_endings(&config.content, stored))
-}
-
 /// Returns a policy with the dated freezes that only the server has, or `None` to use the file as it
 /// is. `namespace freeze` also reformats the policy and drops expired freezes, which is no difference.
-fn keep_freezes(file: &str, stored: &str, on_freeze: impl Fn(&Value)) -> Option<String> {
+fn keep_freezes(name: &ResourceName, file: &str, stored: &str) -> Option<String> {
     let split = |text: &str| {
         let mut policy = parse_json(text.as_bytes()).ok()?;
         let freezes = policy.as_object_mut()?.remove("freezes");
         let mut freezes = freezes.map_or(Some(Vec::new()), |it| it.as_array().cloned())?;
-        freezes
-            .retain(|it| !parse_freeze(it, "").is_ok_and(|it| it.window.is_over(clock::unix_ms())));
+        freezes.retain(|it| !has_expired(it));
         Some((policy, freezes))
     };
     let (mut policy, mut freezes) = split(file)?;
@@ -88,7 +76,9 @@ fn keep_freezes(file: &str, stored: &str, on_freeze: impl Fn(&Value)) -> Option<
     let listed: Vec<_> = freezes.iter().map(window).collect();
     for freeze in old.iter().filter(|it| !listed.contains(&window(it))) {
         let Some(until) = freeze.get("until") else { continue };
-        on_freeze(until);
+        print_error(&format!(
+            "note: {name} keeps its freeze until {until}; to end it, run `quorate namespace unfreeze`"
+        ));
         freezes.push(freeze.clone());
     }
     if policy == old_policy

@@ -13,9 +13,9 @@ use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
 use quorate::codec::shell;
 use quorate_core::content::MAX_CONTENT_UNITS;
 
-use super::file_names::{NOTES_DIRECTORY, is_hidden, is_project_file, is_tool_file};
+use super::file_names::{NOTES_DIRECTORY, file_name, is_hidden, is_project_file, is_tool_file};
 use super::input::{InputConfig, Layout, TransferInput, too_large};
-use super::unmanaged::{TreeLevel, UnmanagedConfigs};
+use super::unmanaged::{TreeLevel, UnmanagedConfigs, has_patterns};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::text_file;
@@ -165,6 +165,11 @@ impl Folder<'_> {
     /// # Errors
     /// Fails if the directory or its metadata is unreadable, or if it contains no configurations.
     pub(super) fn read(&self) -> Result<TransferInput> {
+        self.read_groups(&BTreeSet::new())
+    }
+
+    /// Like [`Self::read`], but reads only these groups of a tree, unless there are none.
+    pub(super) fn read_groups(&self, groups: &BTreeSet<String>) -> Result<TransferInput> {
         let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
         if self.may_be_export(&listing) {
@@ -187,7 +192,7 @@ impl Folder<'_> {
             }
         }
         let enclosing = listing.is_flat().then(|| self.enclosing(TreeLevel::Group)).transpose()?;
-        self.read_listing(&listing, enclosing.unwrap_or_default())
+        self.read_listing(&listing, enclosing.unwrap_or_default(), groups.clone())
     }
 
     pub(super) fn enclosing(&self, level: TreeLevel) -> Result<UnmanagedConfigs> {
@@ -237,17 +242,19 @@ impl Folder<'_> {
         // A tree is one level deeper if its own directory was compressed with it.
         let tops: BTreeSet<_> = listing.entries.iter().filter_map(|it| it.parts.first()).collect();
         let top = tops.first().filter(|_| tops.len() == 1 && listing.metadata.is_empty());
+        let read = |listing: &FolderListing<'_>| {
+            self.read_listing(listing, UnmanagedConfigs::default(), BTreeSet::new())
+        };
         match top {
             Some(top) if listing.depth() > TREE_DEPTH => {
-                let listing = FolderListing::unpacked(&files, &format!("{top}/"));
-                self.read_listing(&listing, UnmanagedConfigs::default())
+                read(&FolderListing::unpacked(&files, &format!("{top}/")))
             }
             Some(top) if !listing.is_flat() && self.namespace != Some(top.as_str()) => bail!(
                 "{top}/ is either a namespace or a directory of GROUP/DATA-ID files: pass \
                  {}, or compress only the contents of the directory",
                 shell::option("--namespace", top)
             ),
-            Some(_) | None => self.read_listing(&listing, UnmanagedConfigs::default()),
+            Some(_) | None => read(&listing),
         }
     }
 
@@ -301,6 +308,7 @@ impl Folder<'_> {
         &self,
         listing: &FolderListing<'_>,
         enclosing: UnmanagedConfigs,
+        groups: BTreeSet<String>,
     ) -> Result<TransferInput> {
         let mut metadata: MetadataFile = match &*listing.metadata {
             [] => MetadataFile::default(),
@@ -308,8 +316,8 @@ impl Folder<'_> {
                 .with_context(|| format!("invalid {}", file.path.display()))?,
             [a, b, ..] => bail!("found both {} and {}; merge them", a.source(), b.source()),
         };
-        let mut input =
-            TransferInput { unmanaged: enclosing.and(&metadata), ..TransferInput::default() };
+        let unmanaged = enclosing.and(&metadata);
+        let mut input = TransferInput { groups, unmanaged, ..TransferInput::default() };
         if listing.is_flat() {
             self.read_flat(&mut input, listing, &mut metadata);
         } else {
@@ -326,7 +334,9 @@ impl Folder<'_> {
                 Layout::Tree => ResourceName::parse(key, DEFAULT_NAMESPACE).ok(),
                 Layout::Flat | Layout::File | Layout::Export => Some(self.default_name(key)),
             };
-            if !is_other_namespace && !name.is_some_and(|it| input.unmanaged.contains(&it)) {
+            let is_skipped =
+                |it: ResourceName| input.unmanaged.contains(&it) || !input.covers_group(&it.group);
+            if !is_other_namespace && !name.is_some_and(is_skipped) {
                 input.invalid.push(format!("{METADATA_FILE}: the section {key:?} matches no file"));
             }
         }
@@ -366,6 +376,7 @@ impl Folder<'_> {
         metadata: &mut MetadataFile,
     ) {
         input.layout = Layout::Flat;
+        input.groups = [self.group.unwrap_or(DEFAULT_GROUP).to_owned()].into();
         for entry in &listing.entries {
             match &*entry.parts {
                 [data_id] if !is_project_file(data_id) => {
@@ -397,6 +408,7 @@ impl Folder<'_> {
         for entry in &listing.entries {
             match &*entry.parts {
                 [top, _, ..] if self.namespace.is_some_and(|selected| selected != top) => {}
+                [_, group, _, ..] if !input.covers_group(group) => {}
                 [namespace, group, data_id, ..] => {
                     let name = ResourceName::new(namespace, group, data_id);
                     self.add(input, name, entry, metadata.take(&entry.source()));
@@ -474,13 +486,4 @@ impl Folder<'_> {
             Err(error) => input.invalid.push(format!("{error:#}")),
         }
     }
-}
-
-fn has_patterns(text: &str) -> bool {
-    toml::from_str::<MetadataFile>(text).is_ok_and(|file| !file.unmanaged().is_empty())
-}
-
-fn file_name(path: &Path) -> Result<String> {
-    let name = path.file_name().unwrap_or_default().to_str().map(str::to_owned);
-    name.with_context(|| format!("the name of {} is not UTF-8; rename the file", path.display()))
 }

@@ -1,5 +1,8 @@
 //! Tells the files of configurations from the other files in a repository, by their names.
 
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
 use quorate::codec::archive;
 
 use crate::client::config_metadata::METADATA_FILE;
@@ -7,6 +10,12 @@ use crate::client::resource_name::ResourceName;
 
 /// The directory at the root of a tree in which an export notes what it wrote.
 pub(super) const NOTES_DIRECTORY: &str = ".quorate";
+
+/// Returns the last component of a path, which must be UTF-8.
+pub(super) fn file_name(path: &Path) -> Result<String> {
+    let name = path.file_name().unwrap_or_default().to_str().map(str::to_owned);
+    name.with_context(|| format!("the name of {} is not UTF-8; rename the file", path.display()))
+}
 
 /// Returns whether a name is that of a hidden file, an editor's backup or an operating system's file.
 pub(super) fn is_hidden(name: &str) -> bool {

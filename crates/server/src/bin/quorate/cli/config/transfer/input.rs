@@ -49,6 +49,8 @@ pub(in crate::cli) struct TransferInput {
     pub(in crate::cli) configs: BTreeMap<ResourceName, InputConfig>,
     /// The namespaces that the input covers, including those with an empty directory.
     pub(in crate::cli) namespaces: BTreeSet<String>,
+    /// The groups that the input covers. Empty means all.
+    pub(in crate::cli) groups: BTreeSet<String>,
     /// The configurations that the input must neither write nor delete.
     pub(in crate::cli) unmanaged: UnmanagedConfigs,
     /// The unmanaged configurations for which the input has a file or a key nevertheless.
@@ -73,6 +75,15 @@ impl TransferInput {
             namespaces: [namespace.to_owned()].into(),
             ..Self::default()
         }
+    }
+
+    pub(super) fn covers_group(&self, group: &str) -> bool {
+        self.groups.is_empty() || self.groups.contains(group)
+    }
+
+    /// Returns whether a name is in the input's namespaces and groups.
+    pub(super) fn covers(&self, name: &ResourceName) -> bool {
+        self.namespaces.contains(&name.namespace) && self.covers_group(&name.group)
     }
 
     /// Moves the configurations that an enclosing tree does not manage to `unmanaged_files`.

@@ -30,12 +30,36 @@ struct DeclaredPatterns {
 impl DeclaredPatterns {
     /// `--namespace` and `--group` can give a file another name than its place in the tree does.
     /// Either name protects it.
-    fn matches(&self, name: &ResourceName) -> bool {
+    fn names<'a>(&'a self, name: &'a ResourceName) -> [[&'a str; 3]; 2] {
         let mut in_tree = name.parts();
         for (part, component) in in_tree.iter_mut().zip(&self.position) {
             *part = component.as_str();
         }
-        self.patterns.iter().any(|it| it.matches(name.parts()) || it.matches(in_tree))
+        [name.parts(), in_tree]
+    }
+
+    fn is_matched_by(&self, pattern: &ResourceNamePattern, name: &ResourceName) -> bool {
+        self.names(name).into_iter().any(|it| pattern.matches(it))
+    }
+
+    fn matches(&self, name: &ResourceName) -> bool {
+        self.patterns.iter().any(|pattern| self.is_matched_by(pattern, name))
+    }
+
+    /// Implements [`UnmanagedConfigs::near_miss`].
+    fn near_miss(&self, name: &ResourceName, protected: &[&ResourceName]) -> Option<String> {
+        let is_miss = |pattern: &&ResourceNamePattern| {
+            let mut missed = self.names(name).into_iter().filter_map(|it| pattern.missed_part(it));
+            missed.any(|part| {
+                let shares_earlier_parts = |other: &ResourceName| {
+                    other.parts().iter().zip(name.parts()).take(part).all(|(a, b)| *a == b)
+                };
+                !protected
+                    .iter()
+                    .any(|other| shares_earlier_parts(other) && self.is_matched_by(pattern, other))
+            })
+        };
+        self.patterns.iter().find(is_miss).map(ResourceNamePattern::text)
     }
 }
 
@@ -90,6 +114,16 @@ impl UnmanagedConfigs {
         self.0.iter().any(|declared| declared.matches(name))
     }
 
+    /// Returns a pattern that was probably meant to match a configuration. A pattern is spelled as
+    /// intended if it matches one of the existing configurations in `protected` at the same place.
+    pub(super) fn near_miss(
+        &self,
+        name: &ResourceName,
+        protected: &[&ResourceName],
+    ) -> Option<String> {
+        self.0.iter().find_map(|declared| declared.near_miss(name, protected))
+    }
+
     /// Returns the name in the tree, if the input is the file of an unmanaged configuration.
     pub(super) fn own_file(&self) -> Option<ResourceName> {
         self.0.iter().find_map(|declared| {
@@ -105,6 +139,11 @@ pub(super) fn spellings(path: &Path) -> BTreeSet<PathBuf> {
     let is_plain = |path: &PathBuf| path.components().all(|it| it != Component::ParentDir);
     let written = std::path::absolute(path).ok().filter(is_plain);
     written.into_iter().chain(fs::canonicalize(path).ok()).collect()
+}
+
+/// Returns whether a text is a valid `about.toml` with patterns.
+pub(super) fn has_patterns(text: &str) -> bool {
+    toml::from_str::<MetadataFile>(text).is_ok_and(|file| !file.unmanaged().is_empty())
 }
 
 /// Returns whether the text of an `about.toml` is meant to have patterns. Either word suffices, so

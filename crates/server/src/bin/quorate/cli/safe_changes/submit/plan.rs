@@ -41,6 +41,11 @@ pub(in crate::cli) trait ChangePlan {
         None
     }
 
+    /// Returns the revision that a change was planned for, if the write must not replace a later one.
+    fn compared_revision(&self, _name: &ResourceName) -> Option<u64> {
+        None
+    }
+
     /// Returns whether the user is told about the warnings at a line of the new content.
     fn warns_about(&self, _name: &ResourceName, _line: usize) -> bool {
         true

@@ -13,6 +13,7 @@ mod information_disclosure;
 mod login_limits;
 mod masking;
 mod nacos_import;
+mod offboarding;
 pub(crate) mod oidc_login;
 mod oidc_providers;
 pub(crate) mod oidc_tokens;

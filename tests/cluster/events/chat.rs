@@ -173,6 +173,20 @@ async fn chat_services_get_approval_requests_pauses_and_rollbacks() {
 }
 
 #[tokio::test]
+async fn chat_gets_emergencies_and_the_reviewer_that_a_proposal_needs() {
+    let operator = Operator::start().await;
+    let bot = Bot::add(&operator, SLACK, "").await;
+    let publish = "config publish dev/QUORATE/policy.json";
+    operator.run(publish, r#"{"rules": [{"approvals": 1}]}"#).await.expect_success();
+    operator.as_dev(&format!("{publish} --request-approval"), r#"{"rules": []}"#).await;
+    let request = bot.text(&bot.wait_for("rollout 1 needs approval").await);
+    assert_contains(&request, &["a reviewer who has the administer permission"]);
+    operator.run("config publish dev/g/a --emergency INC-7", "y").await.expect_success();
+    let emergency = bot.text(&bot.wait_for("an emergency change bypassed the policy").await);
+    assert_contains(&emergency, &["dev/g/a", "By: nacos", "INC-7"]);
+}
+
+#[tokio::test]
 async fn webhook_test_reports_chat_errors_and_invalid_definitions_are_rejected() {
     let operator = Operator::start().await;
     for (api, code) in [(SLACK, 0), (DINGTALK, 310_000), (FEISHU, 19021), (WECOM, 93000)] {

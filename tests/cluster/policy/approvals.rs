@@ -185,7 +185,7 @@ async fn check_policy_changes(auth: &AuthCluster, users: &Users) {
         "rolloutWarnings": [released]});
     assert_eq!(ok(&draft), expected);
     let weaken = json!({"changes": admin.changes("QUORATE", "policy.json", &weaker)});
-    assert_eq!(users.author.post("rollouts", &weaken).await.status, 403, "needs administer");
+    assert_eq!(users.author.post("changes", &weaken).await.status, 403, "needs administer");
 
     let id = admin.request(&weaken).await;
     assert_eq!(admin.act(id, "approve").await.status, 403);

@@ -12,7 +12,7 @@ use crate::auth::Caller;
 use crate::codec::shell;
 use crate::domain::namespace;
 use crate::domain::operation::config_kind::ConfigKind;
-use crate::domain::operation::dubbo::{has_dubbo_name, is_published_by_dubbo};
+use crate::domain::operation::dubbo::is_dubbo_data;
 use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::stored::NamespacePolicy;
 
@@ -60,12 +60,8 @@ fn unprotected<'a>(
 
 /// Returns whether people change a config. It reads the content only if Dubbo may have published it.
 fn needs_rule(key: &GroupKey, entry: &ConfigEntry) -> bool {
-    let name = key.parts();
-    match ConfigKind::by_name(name) {
-        ConfigKind::Ordinary => {
-            !has_dubbo_name(name)
-                || !is_published_by_dubbo(name, &String::from_utf8_lossy(&entry.content()))
-        }
+    match ConfigKind::by_name(key.parts()) {
+        ConfigKind::Ordinary => !is_dubbo_data(key, entry),
         // The policy protects itself.
         ConfigKind::Rules => !is_policy_key(key),
         // Applications release MCP servers and agents, and cannot request approval.

@@ -31,6 +31,13 @@ pub(super) fn checklist(restored: &Restored, origin: RestoreOrigin<'_>) -> Vec<C
     };
     let mut items = Vec::new();
     let mut add = |kind, message: String| items.push(ChecklistItem { kind, message });
+    if matches!(origin, RestoreOrigin::Backup) {
+        let task = "Running clients get the backup's values as soon as this node starts, including \
+                    old passwords. To prevent that, start it with another port in http_listen (and \
+                    grpc_listen, if set), apply the last deployed commit with `quorate apply`, and \
+                    repeat other changes. Then restart it with the usual ports.";
+        add("clients", task.to_owned());
+    }
     if let Some(voters) = counted("voter", &members(false))
         && restored.former_members.len() > 1
     {

@@ -14,7 +14,9 @@ use tokio::process::{Child, Command};
 use super::JVM_START_TIMEOUT;
 use super::clients::{compile, java, run};
 use super::spring::SpringApp;
-use crate::harness::{Client, Cluster, Key, quorate, wait_until};
+use crate::harness::{Client, Cluster, Key, QUORATE, clear_quorate_env, quorate, wait_until};
+
+const GUIDE: &str = include_str!("../../docs/guides/gitops.md");
 
 /// A node, and a directory for the tree and for the applications' files.
 struct TreeFixture {
@@ -35,7 +37,7 @@ impl TreeFixture {
     }
 
     fn tree(&self) -> PathBuf {
-        self.home.path().join("configs")
+        self.home.path().join("repository/configs")
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -105,7 +107,7 @@ impl TreeFixture {
 
     async fn git(&self, line: &str) -> String {
         let mut git = Command::new("git");
-        git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.tree());
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.tree().join(".."));
         git.args(["-c", "user.name=ci", "-c", "user.email=ci@example.com"]).args(line.split(' '));
         String::from_utf8(run(&mut git).await.unwrap().stdout).unwrap()
     }
@@ -113,6 +115,21 @@ impl TreeFixture {
     async fn commit(&self) {
         self.git("add --all").await;
         self.git("commit --allow-empty --message=change").await;
+    }
+
+    /// Runs the job `apply` of the GitOps guide in a fresh checkout.
+    async fn run_job(&self) {
+        let (_, script) = GUIDE.split_once("- run: |\n").unwrap();
+        let (script, _) = script.split_once("\n  drift:").unwrap();
+        let checkout = tempfile::tempdir().unwrap();
+        let mut job = Command::new("bash");
+        clear_quorate_env(job.as_std_mut());
+        let prelude = r#"quorate() { "$BINARY" "$@"; }; git clone "$ORIGIN" ."#;
+        job.args(["-ec", &format!("{prelude}\n{script}")]).current_dir(&checkout);
+        job.env("BINARY", QUORATE).env("ORIGIN", self.tree().join(".."));
+        job.env("GIT_CONFIG_GLOBAL", "/dev/null").env("XDG_CONFIG_HOME", self.home.path());
+        job.env("QUORATE_SERVER", format!("http://{}", self.node().address()));
+        run(job.env("NAMESPACE", "public").env("GROUP", "DEFAULT_GROUP")).await.unwrap();
     }
 }
 
@@ -137,7 +154,7 @@ async fn check_new_consumer_after(pruning: Pruning, metadata_type: &str) {
     let _provider = fixture.start_dubbo(&class_path, "provider", metadata_type).await;
     fixture.wait_for_dubbo_provider(metadata_type).await;
 
-    let apply = "apply -f TREE -n public --prune";
+    let apply = "apply -f TREE -n public --prune --force";
     let restore = format!("config restore -n public --to {before_provider} --prune --yes");
     match pruning {
         Pruning::TreeWithoutDubboFiles => fixture.write("public/DEFAULT_GROUP/app.yaml", "a: 1\n"),
@@ -201,8 +218,10 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     fixture.write("about.toml", "[unmanaged]\npatterns = [\"*/*/secrets.yaml\"]\n");
     let exported = fixture.cli("config export TREE -n public").await;
     assert!(!exported.contains("warning"), "{exported}");
-    fixture.git("init").await;
+    fixture.git("init --initial-branch=main").await;
+    fixture.write("public/DEFAULT_GROUP/unused.yaml", "a: 1\n");
     fixture.commit().await;
+    fixture.run_job().await;
 
     let server = node.address();
     let properties = format!(
@@ -225,10 +244,11 @@ async fn spring_application_keeps_replaced_password_after_unrelated_apply() {
     fixture.cli("config replace Zx9marker1 Zx9marker2 -n public").await;
     app.wait_for_greeting(&format!("{URL}Zx9marker2 3")).await;
 
-    node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
+    assert!(node.read(&key("unused.yaml")).await.is_some());
+    fs::remove_file(fixture.tree().join("public/DEFAULT_GROUP/unused.yaml")).unwrap();
     fixture.write("public/DEFAULT_GROUP/app.yaml", &app_yaml(4));
     fixture.commit().await;
-    fixture.cli("apply -f TREE --prune").await;
+    fixture.run_job().await;
     assert_eq!(node.read(&key("unused.yaml")).await, None);
     app.wait_for_greeting(&format!("{URL}Zx9marker2 4")).await;
     drop(app);

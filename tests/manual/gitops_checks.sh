@@ -1,79 +1,74 @@
-# shellcheck shell=bash
-# Follows the commands of the GitOps guide. job.sh is the script of the guide's workflow.
+# shellcheck shell=bash disable=SC2016,SC2154 # commit text is not expanded, and git_jobs.sh sets variables
+# Follows the commands of the GitOps guide.
 
 export QUORATE_NAMESPACE=prod
-app=configs/prod/DEFAULT_GROUP/app.yaml
-git config --global user.name Ada
-git config --global user.email ada@example.com
-git config --global init.defaultBranch main
-git init --bare origin.git
-git init repository
-mv configs repository
-cd repository || exit
-git remote add origin "$HOME/origin.git"
-
-commit() { git add --all; git commit --message "$1"; git push origin main; }
-revert() { git revert --no-edit HEAD; git push origin main; }
-# Runs the job in a new clone, by default for the latest commit.
-job() {
-  local clone
-  clone=$(mktemp -d -p "$HOME")
-  git clone "$HOME/origin.git" "$clone"
-  (cd "$clone" && git checkout --detach "${1:-main}" && TMPDIR=$HOME bash "$HOME/job.sh") >"$HOME/job.log" 2>&1
-}
-tag() { git --git-dir "$HOME/origin.git" rev-parse applied; }
-logged() { grep -- "$1" "$HOME/job.log" || { cat "$HOME/job.log"; false; }; }
-succeeds() {
-  job || { cat "$HOME/job.log"; false; }
-  logged "$1"
-  [ "$(tag)" = "$(git rev-parse HEAD)" ]
-  quorate apply -f configs --prune --dry-run | grep 'no changes'
-}
-fails() {
-  local before
-  before=$(tag)
-  if job "${2:-main}"; then cat "$HOME/job.log"; false; fi
-  logged "$1"
-  [ "$(tag)" = "$before" ]
-}
+files=configs/prod/DEFAULT_GROUP
+enter_repository
 
 # The first run and a rerun. The password is not in the repository, and a new one stays.
-quorate config export configs 2>"$HOME/export.log"
-[ ! -s "$HOME/export.log" ]
 if grep -r example-only configs; then false; fi
-echo 'a: 1' >configs/prod/DEFAULT_GROUP/first.yaml
+echo 'a: 1' >$files/first.yaml
 commit 'Add the configurations'
-succeeds '+ prod/DEFAULT_GROUP/first.yaml'
-succeeds 'no changes'
+if git ls-files | grep '\.quorate'; then false; fi
+succeeds apply '+ prod/DEFAULT_GROUP/first.yaml'
+succeeds apply 'no changes'
 quorate config replace example-only rotated --yes
-echo 'color: red' >>$app
+echo 'color: red' >>$files/app.yaml
 commit 'Edit a file'
-succeeds '+color: red'
+fails drift '+color: red'
+succeeds apply '+color: red'
+succeeds drift 'no changes'
 quorate config get secrets.yaml | grep rotated
+quorate config history app.yaml | grep "commit $(git rev-parse --short HEAD) by ada@example.com"
 
 # A revert of an applied commit, and a late rerun of that commit's job.
 revert
-succeeds '-color: red'
-fails 'lacks the applied commit' main~1
+succeeds apply '-color: red'
+commit=main~1 fails apply 'main has another commit'
+succeeds drift 'no changes'
+
+# An author with shell syntax, control characters and too many characters for a note.
+echo 'a: 0' >$files/first.yaml
+commit '$(touch ~/expanded)' --author "A <\$(touch ~/expanded)\"'"$'\t\e\xc2\x85'"$(printf '测a%.0s' {1..300})>"
+succeeds apply '+a: 0'
+[ ! -e ~/expanded ]
+quorate config history first.yaml --json | grep -F 'by $(touch ~/expanded)'
+
+# A second environment, which links to the same file as the first and is applied later.
+quorate namespace create dev
+mkdir -p shared configs/dev/DEFAULT_GROUP
+echo 'pool: 1' >shared/db.yaml
+ln -s ../../../shared/db.yaml $files/db.yaml
+ln -s ../../../shared/db.yaml configs/dev/DEFAULT_GROUP/db.yaml
+commit 'Share a file'
+succeeds apply '+ prod/DEFAULT_GROUP/db.yaml'
+namespace=dev succeeds apply '+ dev/DEFAULT_GROUP/db.yaml'
+echo 'pool: 2' >shared/db.yaml
+commit 'Edit the shared file'
+succeeds apply '+pool: 2'
+quorate config get db.yaml -n dev | grep 'pool: 1'
+namespace=dev succeeds apply '+pool: 2'
+quorate config history db.yaml | grep "commit $(git rev-parse --short HEAD)"
 
 # A job that the server's change fails, until that change is committed.
 quorate config set app.yaml db.pool=64 --note INC-7
-echo 'a: 2' >configs/prod/DEFAULT_GROUP/first.yaml
+fails drift app.yaml
+echo 'a: 2' >$files/first.yaml
 commit 'Edit another file'
-fails 'app.yaml: changed .*INC-7'
-quorate config get first.yaml | grep 'a: 1'
+fails apply 'app.yaml: changed .*INC-7'
+quorate config get first.yaml | grep 'a: 0'
 quorate config export configs app.yaml
 commit 'Keep the larger pool'
-succeeds '+a: 2'
+succeeds apply '+a: 2'
 
 # An emergency undo stays until its commit is reverted.
-echo 'a: 3' >configs/prod/DEFAULT_GROUP/first.yaml
+echo 'a: 3' >$files/first.yaml
 commit 'Make a mistake'
-succeeds '+a: 3'
-quorate config revert first.yaml
-fails 'first.yaml: changed'
+succeeds apply '+a: 3'
+eval "$(grep -m 1 -oP 'quorate config revert [^`]*' "$log")"
+fails apply 'first.yaml: changed'
 revert
-succeeds 'no changes'
+succeeds apply 'no changes'
 
 # A rollout that is rolled back, and the revert of its commit.
 mkdir configs/prod/QUORATE
@@ -82,16 +77,14 @@ cat >configs/prod/QUORATE/policy.json <<'POLICY'
  "strategies": {"held": {"steps": [{"percent": 100, "bake": "1h", "manual": true}]}}}
 POLICY
 commit 'Add a policy'
-succeeds '+ prod/QUORATE/policy.json'
-echo 'color: blue' >>$app
-echo 'b: 1' >configs/prod/DEFAULT_GROUP/second.yaml
+group=QUORATE succeeds apply '+ prod/QUORATE/policy.json'
+echo 'color: blue' >>$files/app.yaml
+echo 'b: 1' >$files/second.yaml
 commit 'Add and edit a file'
-fails 'rolled.back' &
-waiting=$!
-until quorate config get second.yaml 2>/dev/null; do kill -0 $waiting; sleep 0.1; done
-until id=$(grep -oP 'created rollout \K\d+' "$HOME/job.log"); do kill -0 $waiting; sleep 0.1; done
-quorate rollout abort "$id"
-wait $waiting
+submit fails apply 'rolled.back'
+until quorate config get second.yaml 2>/dev/null; do kill -0 "$waiting"; sleep 0.1; done
+quorate rollout abort "$rollout"
+wait "$waiting"
 revert
-succeeds 'no changes'
-echo 'all jobs behaved'
+succeeds apply 'no changes'
+succeeds drift 'no changes'

@@ -9,5 +9,6 @@ mod gitops;
 mod links;
 mod markdown;
 mod path;
+mod teams;
 mod translations;
 mod tutorials;

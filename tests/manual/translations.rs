@@ -1,4 +1,4 @@
-//! The introductory pages and two guides have Chinese translations with the same code.
+//! The introductory pages and three guides have Chinese translations with the same code.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,8 @@ use crate::markdown::{CodeBlock, Page, all_pages};
 const INTRODUCTION: &str = "docs/getting-started";
 /// The only getting-started page that is not translated, because it is for look-up.
 const UNTRANSLATED: &str = "install.md";
-const GUIDES: [&str; 2] = ["docs/guides/gitops.md", "docs/guides/policies.md"];
+const GUIDES: [&str; 3] =
+    ["docs/guides/gitops.md", "docs/guides/teams.md", "docs/guides/policies.md"];
 const CHINESE: &str = "docs/zh-CN";
 const CHINESE_README: &str = "README.zh-CN.md";
 /// Matches a comment that is on a line of its own, or at least two spaces after the code.

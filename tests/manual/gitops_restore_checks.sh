@@ -1,0 +1,48 @@
+# shellcheck shell=bash
+# Follows the commands of the GitOps guide, loses the data, and catches up as the backup page says.
+
+export QUORATE_NAMESPACE=prod
+files=configs/prod/DEFAULT_GROUP
+enter_repository
+echo 'a: 1' >$files/unused.yaml
+commit 'Add the configurations'
+succeeds apply unused.yaml
+echo '{"rules": [{"freeze": true}]}' | quorate config publish prod/QUORATE/policy.json
+quorate backup ~/backup
+echo 'color: red' >>$files/app.yaml
+rm $files/unused.yaml
+commit 'Edit and delete a file'
+succeeds apply '+color: red'
+quorate config replace example-only rotated --yes
+
+# A client that keeps reading at the usual address.
+read_values() { quorate config get app.yaml && quorate config get secrets.yaml; }
+until [ -e ~/done ]; do
+  if values=$(read_values 2>/dev/null); then echo "${values//$'\n'/ }"; fi
+  sleep 0.1
+done >~/seen &
+reader=$!
+trap 'touch ~/done; stop_node' EXIT
+
+stop_node
+node=
+quorate backup restore ~/backup --data-dir ~/restored | grep "Running clients get the backup's values"
+QUORATE_SERVER=http://127.0.0.1:18848 start_node quorate serve --data-dir ~/restored --http-listen 127.0.0.1:18848
+quorate config get secrets.yaml --server http://127.0.0.1:18848 | grep example-only
+quorate namespace freeze prod --for 1h --server http://127.0.0.1:18848
+git clone ~/origin.git ~/checkout
+(cd ~/checkout && catch_up)
+quorate config replace example-only rotated --yes --emergency restore --server http://127.0.0.1:18848
+reads=$(wc -l <~/seen)
+start_node quorate serve --data-dir ~/restored
+until [ "$(wc -l <~/seen)" -gt "$reads" ]; do sleep 0.1; done
+touch ~/done
+wait $reader
+if grep -v 'color: red.*rotated' ~/seen; then false; fi
+
+# The job continues without --force.
+quorate namespace unfreeze prod
+succeeds drift 'no changes'
+echo 'size: 2' >>$files/app.yaml
+commit 'Edit a file'
+succeeds apply '+size: 2'

@@ -24,5 +24,6 @@ mod permission_scope;
 mod revocation;
 pub(crate) mod route_coverage;
 mod secret_leaks;
+mod teams;
 mod tenant_isolation;
 mod token_file;

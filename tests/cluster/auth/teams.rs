@@ -1,0 +1,6 @@
+//! Tests of `quorate access apply`.
+
+mod changes;
+mod fixture;
+mod permissions;
+mod rejections;

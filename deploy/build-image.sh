@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Builds the image quorate:local with the host's toolchain, without a base image or a registry. Also
-# generates deploy/cluster-secret and deploy/first-password if they do not exist.
+# Builds the image quorate:local with the host's toolchain, without a base image or a registry.
 #
 #   deploy/build-image.sh
 #
@@ -60,16 +59,6 @@ done
 sed -n '/^FROM scratch/,$p' deploy/Dockerfile | sed 's/ --from=build//' >"$stage/Dockerfile"
 
 [ -z "${QUORATE_STAGE_ONLY:-}" ] || exit 0
-
-# make_secret FILE BYTES: generates a secret. The file is world-readable so that a container can
-# mount it directly. On a shared host, restrict access to its directory.
-make_secret() {
-  [ ! -s "$1" ] || return 0
-  head -c "$2" /dev/urandom | od -An -tx1 | tr -d ' \n' >"$1"
-  log "generated $1"
-}
-make_secret deploy/cluster-secret 32
-make_secret deploy/first-password 12
 
 docker build --quiet ${sysroot:+--platform "linux/$architecture"} --tag "$image" "$stage" >/dev/null
 log "built $image ($(docker image inspect --format '{{.Size}}' "$image") bytes)"

@@ -185,7 +185,7 @@ trial=$(cd .. && env -u QUORATE_IMAGE -u QUORATE_PROFILE "${compose[@]}" -f depl
   fail 'CARGO_BUILD_JOBS does not reach the build'
 if [ -n "${QUORATE_BINARY:-}" ]; then
   step 'QUORATE_BINARY is set, so the build stage of the Dockerfile is not tested'
-  ./build-image.sh && rm cluster-secret first-password || fail 'the image cannot be built'
+  ./build-image.sh || fail 'the image cannot be built'
 elif [ -z "${BUILDER_IMAGE:-}" ]; then
   export BUILDER_IMAGE=$assembled_builder
   ./assemble-builder.sh "$BUILDER_IMAGE" || fail 'the builder image cannot be assembled'

@@ -2,6 +2,7 @@
 
 mod by_key;
 mod compare_and_set;
+mod export;
 mod gitops;
 mod gray_delivery;
 mod gray_quota;

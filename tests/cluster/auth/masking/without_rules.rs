@@ -311,7 +311,7 @@ async fn reads_stay_exact_and_lists_are_masked() {
 async fn export_names_exactly_the_files_with_secrets() {
     let stage = Stage::start(&WITH_SECRET).await;
     stage.publish(&WITHOUT_SECRET, "tenant=one", 1).await;
-    let (_, stderr) = stage.run("quorate config export tree").await;
+    let (_, stderr) = stage.run("mkdir .git; ! quorate config export tree").await;
     for (samples, is_named) in [(&WITH_SECRET[..], true), (&WITHOUT_SECRET[..], false)] {
         for it in samples {
             assert_eq!(stderr.contains(it.data_id), is_named, "{}: {stderr}", it.data_id);

@@ -1,4 +1,4 @@
-//! The `[unmanaged]` section of `about.toml`, and the export's warning about secrets.
+//! The `[unmanaged]` section of `about.toml`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -150,23 +150,6 @@ async fn export_skips_matching_configs_and_preserves_patterns() {
         assert!([SECRETS, RULES].iter().all(|it| !workspace.path("tree").join(it).exists()));
     }
     assert_contains(&workspace.ok("apply -f ~/tree --prune").await, "no changes");
-}
-
-#[tokio::test]
-async fn export_to_directory_warns_once_about_secrets() {
-    let workspace = Workspace::start().await;
-    workspace.publish("prod/G/reference.yaml", "password: ${db.password}\ndoor: 4711").await;
-    assert!(!workspace.ok("config export ~/tree").await.contains("warning"));
-
-    workspace.publish("prod/G/default.yaml", "password: ${DB_PASSWORD:hunter2}").await;
-    workspace.publish("prod/G/url.properties", "url=mysql://shop:hunter2@db/shop").await;
-    let output = workspace.ok("config export ~/tree").await;
-    assert_contains(&output, "secrets to 2 files: prod/G/default.yaml, prod/G/url.properties.");
-    assert!(output.matches("warning").count() == 1 && !output.contains("hunter2"), "{output}");
-    assert!(!workspace.ok("config export ~/prod.zip -n prod").await.contains("warning"));
-
-    workspace.publish("prod/QUORATE/secrets.json", r#"{"keys": ["door"]}"#).await;
-    assert_contains(&workspace.ok("config export ~/tree").await, "secrets to 3 files");
 }
 
 #[tokio::test]

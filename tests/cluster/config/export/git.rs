@@ -1,0 +1,92 @@
+//! Exports into a real Git work tree.
+
+use std::fs;
+use std::process::Command;
+
+use super::fixture::{EXPORT, ExportSite, assert_names};
+
+const A: &str = "tree/public/G/a.yaml";
+
+fn git(site: &ExportSite, line: &str) -> String {
+    let mut git = Command::new("git");
+    git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(site.path(""));
+    git.args(["-c", "user.name=ci", "-c", "user.email=ci@example.com"]).args(line.split(' '));
+    let output = git.output().unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn commit(site: &ExportSite) {
+    git(site, "add --all");
+    git(site, "commit --message edit");
+}
+
+async fn start() -> ExportSite {
+    let mut site = ExportSite::start().await;
+    site.programs = std::env::var("PATH").unwrap();
+    git(&site, "init");
+    site
+}
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn only_committed_content_is_no_local_edit() {
+    let site = start().await;
+    site.publish("a.yaml --app shop", "a: 1\n").await;
+    site.write(A, "a: mine\n");
+    site.write("tree/about.toml", "['public/G/a.yaml']\napp = 'mine'\n");
+    git(&site, "add --all");
+    assert_names(&site.fails(EXPORT).await, &["  public/G/a.yaml", "the section"], &["git"]);
+    commit(&site);
+
+    // `git status` would not show this edit.
+    git(&site, &format!("update-index --assume-unchanged {A}"));
+    site.write(A, "a: edited\n");
+    assert_names(&site.fails(EXPORT).await, &["  public/G/a.yaml"], &["the section"]);
+    git(&site, &format!("update-index --no-assume-unchanged {A}"));
+
+    fs::remove_file(site.path(A)).unwrap();
+    git(&site, "-c core.autocrlf=true checkout -- .");
+    assert_eq!(site.read(A), "a: mine\r\n");
+    site.ok(EXPORT).await;
+    assert_eq!(git(&site, "status --porcelain"), format!(" M tree/about.toml\n M {A}\n"));
+}
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn secret_is_written_only_where_git_ignores_it() {
+    let site = start().await;
+    site.publish("a.yaml", "password: hunter2\n").await;
+    site.publish("secrets.yaml", "password: hunter2\n").await;
+    site.write(".gitignore", "secrets.yaml\nbackup/\n*.zip\n");
+    assert_names(&site.fails(EXPORT).await, &["public/G/a.yaml"], &["secrets.yaml", "hunter2"]);
+    site.ok("config export ~/backup").await;
+    site.ok("config export ~/all.zip").await;
+    site.ok(&format!("{EXPORT} --reveal")).await;
+    commit(&site);
+    site.ok(EXPORT).await;
+
+    // A pattern does not keep a tracked file out of the next commit.
+    site.write(".gitignore", "*.yaml\n");
+    site.publish("a.yaml", "password: hunter3\n").await;
+    assert_names(&site.fails(EXPORT).await, &["public/G/a.yaml"], &["local edits"]);
+}
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn export_runs_no_program_of_the_repository() {
+    let site = start().await;
+    site.write(A, "a: committed\n");
+    site.write(".gitattributes", "*.yaml filter=mark\n");
+    commit(&site);
+    let marker = site.path("marker");
+    let program = format!("touch {}; cat", marker.display());
+    let settings =
+        format!("[core]\nfsmonitor = \"{program}\"\n[filter \"mark\"]\nclean = \"{program}\"\n");
+    site.write(".git/config", &(site.read(".git/config") + &settings));
+    site.publish("a.yaml", "password: hunter2\n").await;
+    assert_names(&site.fails(EXPORT).await, &["literal secrets"], &["local edits", "git failed"]);
+    assert!(!marker.exists());
+    git(&site, &format!("hash-object {A}"));
+    assert!(marker.exists());
+}

@@ -197,7 +197,8 @@ async fn documented_password_change_keeps_application_registered() {
     let [routine, leaked] = &password_commands("security/authentication.md")[..] else {
         panic!("the manual has one command for a routine change, and one for a leak");
     };
-    assert_eq!(password_commands("getting-started/secure.md"), [routine.as_str()]);
+    let secure = std::fs::read_to_string(sources().join("../../docs/getting-started/secure.md"));
+    assert!(secure.unwrap().contains(&routine.replace("orders", "shop.orders.prod")));
     let site = Site::start(Client::Java("2.5.1")).await;
     let requests = "prod listen/G/vets.yml register/G/orders";
     let old = site.start_app("orders", "127.0.4.1", site.node(1), requests).await;

@@ -2,7 +2,7 @@
 # Simulates the hosts of the manual's path. path.rs sources this file in new network and mount namespaces.
 #
 # Each host has its own network, /etc and /var/lib, and its node runs as an unprivileged user. The hosts share /mnt and
-# the working directory, which replaces copying files. Functions replace apt and systemctl; deploy/packages/systemd.sh
+# the working directory. Functions replace scp, apt and systemctl; deploy/packages/systemd.sh
 # tests the real package and unit.
 
 export hosts=$PWD/hosts
@@ -60,6 +60,9 @@ enter_host() {
   mount --rbind "$hosts/mnt" /mnt
   PATH=/mnt/bin:$PATH
 }
+
+# Copies the directory in `scp -r DIRECTORY PACKAGE HOST:`. The package is not built.
+scp() { cp -r "$2" .; }
 
 hostname() { echo "$host"; }
 

@@ -21,15 +21,36 @@ after_connect() {
 }
 
 after_deploy() {
-  until quorate health --voter --server node-1,node-2,node-3; do sleep 0.2; done
-  fails_with 'authentication required' quorate config get app.yaml --server http://node-2:8848
+  local -x QUORATE_CA_FILE=quorate-cluster/ca.pem
+  until quorate health --voter --server https://node-1:8848,https://node-2:8848,https://node-3:8848; do sleep 0.2; done
+  until fails_with 'authentication required' quorate config get app.yaml --server https://node-2:8848; do sleep 0.2; done
+  fails_with 'curl: \((22|52|56)\)' curl -fsS http://node-3:8848/metrics
+  [ -z "$(find "$hosts" -name ca.key)" ]
+}
+
+# Runs the commands that `quorate init --renew` prints, and waits until the nodes serve the new certificates.
+renew_certificates() {
+  local line host
+  quorate init --renew >renewal.txt
+  while read -r line; do
+    case $line in
+      scp*) eval "$line" ;;
+      install*) on "${line##* }" <<<"$line" ;;
+    esac
+  done <renewal.txt
+  for host in node-1 node-2 node-3; do
+    until openssl s_client -connect "$host:8848" -CAfile "$QUORATE_CA_FILE" -x509_strict -verify_return_error </dev/null |
+      openssl x509 | cmp - "quorate-cluster/$host/server.pem"; do sleep 0.5; done
+  done
 }
 
 after_secure() {
   application_reads 'greeting: hello'
   fails_with 'permission denied' as_application config delete app.yaml -n prod
   fails_with 'permission denied' as_application config get app.yaml -n another-team
-  fails_with 'curl: \((22|52|56)\)' curl -fsS http://node-3:8848/metrics
+  quorate user password nacos <<<correct-horse-battery
+  quorate login nacos <<<correct-horse-battery
+  renew_certificates
 }
 
 after_change_safely() {

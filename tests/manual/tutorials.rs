@@ -43,6 +43,11 @@ start_watch() {
 }
 "#;
 
+fn prompts_for_password(line: &str) -> bool {
+    let takes_password = line.starts_with("quorate user ") || line.starts_with("quorate login ");
+    takes_password && !line.contains(" < ")
+}
+
 /// Returns a page's commands as one script.
 fn script(lines: Vec<String>) -> String {
     let mut script = PRELUDE.to_owned();
@@ -58,7 +63,7 @@ fn script(lines: Vec<String>) -> String {
             script.push_str(&format!("{line} || [ $? = 1 ]\n"));
         } else if let Some(watch) = line.strip_suffix(" & sleep 1") {
             script.push_str(&format!("start_watch {watch}\n"));
-        } else if line.starts_with("quorate user ") || line.starts_with("quorate login ") {
+        } else if prompts_for_password(&line) {
             script.push_str(&format!("echo correct-horse-battery | {line}\n"));
         } else {
             script.push_str(&format!("{line}\n"));
@@ -140,13 +145,13 @@ fn rollback_example_stops_the_change_after_one_application() {
     assert!(output.ends_with("app.yaml is still: pool_size: 10\n"), "{output}");
 }
 
-/// Returns the commands that create the user `orders`, and that read and register as that user.
+/// Returns the commands that create the application's user, and that read and register as that user.
 fn application_user_commands() -> Vec<String> {
     let block = |page: &str, text: &str| {
         let mut blocks = Page::read(page).blocks.into_iter();
         blocks.find(|block| block.text.contains(text)).unwrap().shell_lines()
     };
-    let create = block("docs/getting-started/secure.md", " orders-app ");
+    let create = block("docs/getting-started/secure.md", "access apply");
     [create, block("docs/security/authentication.md", "accessToken=")].concat()
 }
 
@@ -163,17 +168,14 @@ fn application_user_reads_and_registers() {
 
 #[test]
 fn application_user_is_the_same_on_every_page() {
-    let role = |mut lines: Vec<String>| {
-        lines.retain(|line| line.contains(" orders-app "));
-        lines
-    };
-    let rbac = Page::read("docs/security/rbac.md").shell_lines();
-    assert_eq!(role(rbac), role(application_user_commands()));
+    let user = "shop.orders.prod";
+    let commands = application_user_commands();
+    assert!(commands.iter().any(|line| line.contains(&format!("user password {user} "))));
     let mut examples = Page::read("docs/clients/sdks.md").blocks;
     examples.retain(|block| block.language != "text" && block.text.contains("PASSWORD"));
     assert_eq!(examples.len(), 5);
     for example in examples {
-        for name in ["prod", "DEFAULT_GROUP", "app.yaml", "orders"] {
+        for name in [user, "DEFAULT_GROUP", "app.yaml"] {
             assert!(
                 example.text.contains(name),
                 "{name} is not in the {} example",

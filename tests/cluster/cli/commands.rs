@@ -186,6 +186,7 @@ async fn config_history_shows_and_restores_versions() {
 #[tokio::test]
 async fn apply_and_import_sync_a_directory() {
     let cli = CliSession::new().await;
+    cli.cluster.wait_for_feature_level().await;
     cli.write_file("tree/dev/orders/db.properties", b"url=a\n");
     cli.write_file("tree/dev/orders/app.yaml", "name: Bücher\n".as_bytes());
     cli.write_file("tree/about.toml", b"['dev/orders/app.yaml']\ndescription = 'the shop'\n");
@@ -198,7 +199,7 @@ async fn apply_and_import_sync_a_directory() {
     let other = "config publish dev/orders/other.txt";
     cli.run_with(other, &[], "x").await.expect_success();
     cli.write_file("tree/dev/orders/db.properties", b"url=b\n");
-    let output = cli.run("apply -f ~/tree --prune").await;
+    let output = cli.run("apply -f ~/tree --prune --force").await;
     for want in ["-url=a\n+url=b\n", "- dev/orders/other.txt\n", "\n-x\n", "2 changes at revision"]
     {
         assert!(output.contains(want), "{output}");

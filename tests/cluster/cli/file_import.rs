@@ -149,6 +149,7 @@ async fn flat_directory_and_single_file_use_namespace_and_group_flags() {
 #[tokio::test]
 async fn prune_deletes_only_what_the_input_covers() {
     let fixture = Fixture::new().await;
+    fixture.cluster.wait_for_feature_level().await;
     let all = ["dev/G/a", "dev/G/moved", "dev/G/old", "dev/H/other", "docs/G/x"];
     for name in all {
         fixture.write(&format!("seed/{name}"), "1");
@@ -161,7 +162,8 @@ async fn prune_deletes_only_what_the_input_covers() {
         ("~/flat/a -n dev -g G", "--prune requires a directory"),
         ("~/flat -n dev", "requires --namespace and --group"),
         ("~/flat -g G", "requires --namespace and --group"),
-        ("~/tree -g G", "cannot limit --prune to one group"),
+        ("~/flat -n dev -g G -g H", "several --group flags need the layout"),
+        ("~/tree -g H", "no directory for the group"),
     ] {
         let error = fixture.run(&format!("apply --prune -f {arguments}")).await.expect_failure();
         assert_contains(&error, &[expected]);

@@ -3,4 +3,6 @@
 mod base;
 mod dubbo;
 mod fixture;
+mod records;
+mod teams;
 mod unmanaged;

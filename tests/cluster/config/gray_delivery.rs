@@ -56,7 +56,7 @@ async fn wait_omits_clients_that_gray_release_holds_back() {
     assert!(published.ends_with(&format!("0 of 0 clients; {held_back}")), "{published}");
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("a"), "4").unwrap();
-    let applied = run(&format!("apply -f {} -g G --wait", directory.path().display()), "").await;
+    let applied = run(&format!("apply -f {}/a -g G --wait", directory.path().display()), "").await;
     assert!(applied.success && applied.stderr.contains(held_back), "{applied:#?}");
 
     // A deletion withdraws the release, so it is meant for its clients too.

@@ -77,7 +77,7 @@ async fn printed_undo_reverts_creations_of_staged_rollout_too() {
     for name in ["app", "added"] {
         std::fs::write(directory.path().join(name), "new").unwrap();
     }
-    let apply = format!("apply -g G -f {} --request-approval", directory.path().display());
+    let apply = format!("apply -g G -f {} --force --request-approval", directory.path().display());
     let undo = "config revert --rollout-id 1";
     assert_contains(&run(&author, &apply, 0).await, &format!("afterward, run: quorate {undo}"));
     ok(&admin.act(1, "approve").await);

@@ -33,6 +33,7 @@ impl Pipeline {
         let options = Options::default().long_write_deadline();
         let options = options.with("--rollout-check-interval", "100ms");
         let auth = AuthCluster::start_with(1, options).await;
+        auth.cluster.wait_for_feature_level().await;
         let admin = Caller::new(auth.cluster.client(0), "dev").with_token(auth.token("nacos"));
         let deployer = admin.with_token(auth.token("dev"));
         let secrets = admin.changes("QUORATE", "secrets.json", "{}");
@@ -121,6 +122,8 @@ async fn one_approval_deploys_commit_that_adds_edits_and_deletes() {
 
     ok(&deployer.act(1, "revert").await);
     pipeline.assert_contents(INITIAL).await;
+    pipeline.check_out(INITIAL);
+    assert!(pipeline.apply(&["--rollout"]).await.expect_success().contains("no changes"));
 
     // The same command deploys a commit that has nothing to stage.
     let added = [Some("v3"), Some("v1"), Some("v1")];

@@ -137,7 +137,7 @@ async fn diffs_apply_the_rules_that_come_with_the_content() {
     run("config delete new/A/a.yaml new/QUORATE/secrets.json").await;
     check(run(&format!("config restore -n new --from {} --dry-run", backup.display())).await);
     masked.publish("nacos", policy, r#"{"rules": [{"group": "*", "approvals": 1}]}"#).await;
-    check(run(&format!("{apply} --rollout none")).await);
+    check(run(&format!("{apply} --force --rollout none")).await);
     let id = &masked.get("viewer", "rollouts?namespace=new").await["rollouts"][0]["id"];
     check(masked.cli("viewer", &format!("rollout show {id}")).await.expect_success());
 }

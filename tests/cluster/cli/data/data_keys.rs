@@ -43,7 +43,7 @@ async fn new_content_needs_its_own_data_key() {
     expect("BBBB", "k1").await;
     for key in ["k2", ""] {
         cli.save("tree/about.toml", &format!("['public/G/cipher-a']\nencryptedDataKey = '{key}'"));
-        cli.ok("apply -f ~/tree").await;
+        cli.ok("apply -f ~/tree --force").await;
         expect("new", key).await;
         cli.ok("config import ~/old.zip --overwrite").await;
         expect("AAAA", "k1").await;

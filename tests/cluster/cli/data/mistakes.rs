@@ -5,6 +5,7 @@ use crate::harness::{Cluster, Options};
 
 async fn start() -> (Cluster, Cli) {
     let cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.wait_for_feature_level().await;
     let cli = Cli::new(&cluster);
     (cluster, cli)
 }

@@ -17,7 +17,7 @@ async fn apply(cli: &Cli, names: &[&str], content: &str) -> u64 {
     for name in names {
         cli.save(&format!("{content}/{name}"), content);
     }
-    cli.json(&format!("apply -f ~/{content}")).await["revisions"][0].as_u64().unwrap()
+    cli.json(&format!("apply -f ~/{content} --force")).await["revisions"][0].as_u64().unwrap()
 }
 
 #[tokio::test]

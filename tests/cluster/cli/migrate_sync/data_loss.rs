@@ -49,7 +49,7 @@ async fn export_and_apply_skip_the_baseline() {
     publish(nacos, "a", "bad").await;
     Follow::once(&migration, &[]).await;
     let current_state = call(quorate, "GET", state).await;
-    let applied = quorate_with(&["apply", "-f", path], &env_vars, "").await;
+    let applied = quorate_with(&["apply", "--force", "-f", path], &env_vars, "").await;
     let warning = "skipped public/QUORATE/migration.json";
     assert!(applied.success && applied.stderr.contains(warning), "{applied:?}");
     assert_eq!(call(quorate, "GET", state).await, current_state);

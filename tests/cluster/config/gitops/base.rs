@@ -82,7 +82,7 @@ async fn creation_deletion_and_metadata_change_on_server_conflict() {
     workspace.ok(&format!("{APPLY} --dry-run")).await;
     workspace.write(&format!("new/{DB}"), "password: leaked\n");
     assert_contains(&workspace.fails(APPLY).await, &format!("{DB}: deleted"));
-    workspace.ok("apply -f ~/new --prune").await;
+    workspace.ok("apply -f ~/new --prune --force").await;
 }
 
 #[tokio::test]

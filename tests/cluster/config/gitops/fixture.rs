@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::auth::fixture::admin_command;
-use crate::harness::{Cluster, CommandOutput, Options, wait_until_eq};
+use crate::harness::{Client, Cluster, CommandOutput, Options, wait_until_eq};
 
 /// A strategy that keeps its rollout open.
 pub(super) const HELD: &str = r#"{"steps":[{"percent":100,"bake":"1h","manual":true}]}"#;
@@ -17,15 +17,52 @@ pub(super) struct Workspace {
     home: TempDir,
 }
 
+fn options() -> Options {
+    Options::default().long_write_deadline().with("--rollout-check-interval", "100ms")
+}
+
 impl Workspace {
     pub(super) async fn start() -> Self {
-        let options = Options::default().long_write_deadline();
-        let options = options.with("--rollout-check-interval", "100ms");
-        let cluster = Cluster::start_standalone(&options).await;
+        let cluster = Cluster::start_standalone(&options()).await;
         cluster.wait_for_feature_level().await;
         let workspace = Self { cluster, home: tempfile::tempdir().unwrap() };
         workspace.ok("namespace create prod").await;
         workspace
+    }
+
+    pub(super) async fn restart(&mut self) {
+        self.cluster.node(0).stop().await;
+        self.cluster.node(0).start();
+        self.cluster.wait_ready().await;
+    }
+
+    /// Starts a new cluster from a backup in the directory.
+    pub(super) async fn restore(&self, backup: &str) -> Self {
+        let mut cluster = self.cluster.prepare_second(&options());
+        let data_dir = cluster.nodes()[0].data_dir();
+        crate::storage::backup::restore(&self.path(backup), &data_dir).await.expect_success();
+        cluster.start_all();
+        cluster.wait_ready().await;
+        cluster.wait_for_feature_level().await;
+        Self { cluster, home: tempfile::tempdir().unwrap() }
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        self.cluster.client(0)
+    }
+
+    /// Writes files into a new directory, and returns its path.
+    pub(super) fn check_out(&self, files: &[(&str, &str)]) -> String {
+        let tree = tempfile::tempdir_in(self.home.path()).unwrap().keep().display().to_string();
+        for (name, content) in files {
+            self.write(&format!("{tree}/{name}"), content);
+        }
+        tree
+    }
+
+    /// Returns the command of a CI job in a fresh checkout.
+    pub(super) fn job(&self, files: &[(&str, &str)], flags: &str) -> String {
+        format!("apply -f {} --prune {flags}", self.check_out(files))
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

@@ -28,7 +28,7 @@ async fn prune_keeps_only_matching_configs() {
     workspace.write("tree/about.toml", format!("{ABOUT}['{SECRETS}']\napp = 'shop'\n"));
     for input in ["tree", "tree/prod/G -g G", "tree/prod/G/../G/. -g G", "link -g G"] {
         workspace.publish("prod/G/my-secrets.yaml", "a: 1").await;
-        workspace.ok(&format!("apply --prune -n prod -f ~/{input}")).await;
+        workspace.ok(&format!("apply --prune --force -n prod -f ~/{input}")).await;
         workspace.assert_content("prod/G/my-secrets.yaml", None).await;
         workspace.assert_content(SECRETS, Some(LIVE)).await;
         workspace.assert_content(RULES, Some("[]")).await;
@@ -37,6 +37,33 @@ async fn prune_keeps_only_matching_configs() {
     workspace.publish("public/G/secrets.yaml", LIVE).await;
     workspace.ok("apply --prune -n public -g G -f ~/tree/prod/G").await;
     workspace.assert_content("public/G/secrets.yaml", Some(LIVE)).await;
+}
+
+#[tokio::test]
+async fn prune_refuses_config_that_pattern_narrowly_misses() {
+    let workspace = Workspace::start().await;
+    let app = ("prod/G/app.yaml", "a: 1");
+    workspace.ok(&workspace.job(&[app, (SECRETS, LIVE), ("prod/G/old.yaml", "a: 1")], "")).await;
+    // The commit that takes the secrets out of Git has a mistake in its pattern.
+    let about = ("about.toml", "[unmanaged]\npatterns = ['*/*/secrets.yml', '*/SENTINEL_GROUP/*']");
+    for flags in ["", "--dry-run", "--force"] {
+        let error = workspace.fails(&workspace.job(&[app, about], flags)).await;
+        assert_contains(&error, &format!("{SECRETS}: resembles \"*/*/secrets.yml\""));
+        assert_contains(&error, &format!("quorate config delete {SECRETS}"));
+        assert!(!error.contains("old.yaml"), "{error}");
+    }
+    // Patterns that match nothing do not stop the deletion of anything else.
+    workspace.ok(&format!("config delete {SECRETS}")).await;
+    workspace.ok(&workspace.job(&[app, about], "")).await;
+    workspace.assert_content("prod/G/old.yaml", None).await;
+
+    // A pattern that matches a configuration in the same group is spelled as intended.
+    workspace.ok(&workspace.job(&[app, about, (SECRETS, LIVE)], "")).await;
+    workspace.publish("prod/H/secrets.yml", LIVE).await;
+    workspace.fails(&workspace.job(&[app, about], "")).await;
+    workspace.publish("prod/G/secrets.yml", LIVE).await;
+    workspace.ok(&workspace.job(&[app, about], "")).await;
+    workspace.assert_content(SECRETS, None).await;
 }
 
 #[tokio::test]
@@ -81,7 +108,7 @@ async fn patterns_of_unrelated_directory_have_no_effect() {
         workspace.write(&format!("{directory}/secrets.yaml"), &content);
         for input in ["", "/secrets.yaml"] {
             workspace.publish(SECRETS, LIVE).await;
-            workspace.ok(&format!("apply -n prod -g G -f ~/{directory}{input}")).await;
+            workspace.ok(&format!("apply --force -n prod -g G -f ~/{directory}{input}")).await;
             workspace.assert_content(SECRETS, Some(&content)).await;
         }
     }
@@ -182,7 +209,7 @@ async fn abort_spares_rollout_that_changes_unmanaged_config() {
     workspace.ok("apply -f ~/tree").await;
     workspace.write("rotation/prod/G/app.yaml", "a: 2");
     workspace.write(&format!("rotation/{SECRETS}"), "password: rotated");
-    workspace.ok(&format!("apply -f ~/rotation --rollout {HELD}")).await;
+    workspace.ok(&format!("apply -f ~/rotation --force --rollout {HELD}")).await;
     workspace.wait_for_start(1).await;
     let output = workspace.run("apply -f ~/tree --abort-rollouts").await;
     assert_contains(&output.expect_failure(), "lists as unmanaged");

@@ -104,7 +104,7 @@ impl GeneralOperation {
             }
             Self::Prune => {
                 node.file(&format!("{namespace}/{namespace}/G/other.txt"), "other");
-                let report = run(&format!("apply -f {tree} --prune")).await.stderr;
+                let report = run(&format!("apply -f {tree} --prune --force")).await.stderr;
                 assert_eq!(
                     report.contains("\"tag_blue\" ends"),
                     kind == DataKind::Gray,

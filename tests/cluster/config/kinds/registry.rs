@@ -96,7 +96,8 @@ async fn prune_deletes_only_versions_that_the_tree_unlists() {
     }
     std::fs::remove_file(format!("{tree}/about.toml")).unwrap();
     std::fs::remove_file(format!("{tree}/{}", tools_name())).unwrap();
-    let output = node.run(&format!("apply -f {tree} --prune --json")).await.expect_success();
+    let output =
+        node.run(&format!("apply -f {tree} --prune --force --json")).await.expect_success();
     let output: serde_json::Value = serde_json::from_str(&output).unwrap();
     assert_eq!(
         output["removed"],

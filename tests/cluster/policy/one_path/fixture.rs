@@ -4,6 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{FutureExt, StreamExt, stream};
+use quorate_core::content::Md5;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -72,6 +73,7 @@ impl Site {
         let options =
             Options::default().long_write_deadline().with("--rollout-check-interval", "200ms");
         let auth = AuthCluster::start_with(1, options).await;
+        auth.cluster.wait_for_feature_level().await;
         let site = Self {
             admin: auth.token("nacos").to_owned(),
             developer: auth.add_user("dana", "*:*:*", "rw").await,
@@ -261,10 +263,14 @@ pub(super) fn publish_change(caller: &Caller, group: &str, data_id: &str, conten
     change
 }
 
-/// Publishes pairs of a data ID and its content atomically, and returns the revision.
+/// Publishes pairs of a data ID and its content atomically as `apply` would, and returns the revision.
 pub(super) async fn write(caller: &Caller, group: &str, configs: &[(&str, &str)]) -> u64 {
-    let change =
-        |(data_id, content): &(&str, &str)| publish_change(caller, group, data_id, content);
+    let change = |(data_id, content): &(&str, &str)| {
+        let mut change = publish_change(caller, group, data_id, content);
+        let digest = Md5::compute(content.as_bytes()).to_string();
+        change["publish"]["applied"] = json!({"content": digest});
+        change
+    };
     let changes: Vec<_> = configs.iter().map(change).collect();
     ok(&caller.post("changes", &json!({"changes": changes})).await)["revision"].as_u64().unwrap()
 }

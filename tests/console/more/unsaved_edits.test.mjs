@@ -36,8 +36,8 @@ test("every way to leave the policy editor asks first", async () => {
     await leave();
     await submit(question(page), "Cancel");
     assert.ok(page.url().endsWith("/console/policy"), page.url());
-    // The first policy's four rules, and the added one.
-    assert.equal(await page.getByRole("row", { name: /^Rule / }).count(), 5);
+    // The first policy's rule, and the added one.
+    assert.equal(await page.getByRole("row", { name: /^Rule / }).count(), 2);
   }
   assert.equal(await switcher.inputValue(), "public");
   const mayUnload = () => page.evaluate(() => dispatchEvent(new Event("beforeunload", { cancelable: true })));

@@ -44,6 +44,7 @@ export interface PolicyDocument {
   }[];
   strategies?: Record<string, unknown>;
   freezes?: FreezeWindow[];
+  exemptDubbo?: boolean;
 }
 
 const isRecord = (value: unknown): value is Record<string, unknown> =>

@@ -26,15 +26,7 @@ import { CheckResult } from "./check_result.tsx";
 import { StrategyEditor } from "./strategy_editor.tsx";
 import { FreezesCard, RulesCard } from "./tables.tsx";
 
-/** Dubbo publishes its service definitions and mappings itself. Its routing rules stay protected. */
-const STARTER: PolicyDocument = {
-  rules: [
-    { group: "dubbo", dataId: "*:*:*:provider:*" },
-    { group: "dubbo", dataId: "*:*:*:consumer:*" },
-    { group: "mapping" },
-    { group: "*", approvals: 1, freeze: true },
-  ],
-};
+const STARTER: PolicyDocument = { rules: [{ group: "*", approvals: 1, freeze: true }], exemptDubbo: true };
 const DEBOUNCE_MS = 300;
 
 const toText = (policy: PolicyDocument): string => `${JSON.stringify(policy, undefined, 2)}\n`;

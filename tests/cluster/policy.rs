@@ -6,6 +6,7 @@ mod applicable;
 mod applied_records;
 mod approvals;
 mod caller;
+pub(crate) mod dubbo;
 mod freeze_end;
 mod freezes;
 mod gitops;

@@ -175,8 +175,17 @@ pub(crate) async fn spring_boot_4() -> String {
 }
 
 pub(crate) async fn go() -> PathBuf {
-    install_once("go", async |directory| {
-        let copy = [sources().join("go"), directory.clone()];
+    go_program("go").await
+}
+
+/// Builds the dubbo-go provider and consumer.
+pub(crate) async fn dubbo_go() -> PathBuf {
+    go_program("dubbo-go").await
+}
+
+async fn go_program(name: &str) -> PathBuf {
+    install_once(name, async |directory| {
+        let copy = [sources().join(name), directory.clone()];
         run(Command::new("cp").arg("-rT").args(copy)).await?;
         let mut build = Command::new("go");
         run(build.args(["build", "-o", "client", "."]).current_dir(&directory)).await?;

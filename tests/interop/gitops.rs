@@ -1,5 +1,5 @@
 //! Real applications with Git as the source: `apply` and `config restore` keep what Dubbo publishes,
-//! and a Spring application gets a password that the tree never has.
+//! a policy admits it, and a Spring application gets a password that the tree never has.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -12,11 +12,28 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::JVM_START_TIMEOUT;
-use super::clients::{compile, java, run};
+use super::clients::{compile, dubbo_go, java, run};
+use super::service_discovery_apps::POLICY;
 use super::spring::SpringApp;
 use crate::harness::{Client, Cluster, Key, QUORATE, clear_quorate_env, quorate, wait_until};
 
 const GUIDE: &str = include_str!("../../docs/guides/gitops.md");
+
+/// A program that runs one Dubbo provider or consumer.
+enum DubboProgram {
+    Java { class_path: String },
+    Go { path: PathBuf },
+}
+
+impl DubboProgram {
+    async fn java() -> Self {
+        Self::Java { class_path: compile("dubbo", "dubbo", &[]).await }
+    }
+
+    async fn go() -> Self {
+        Self::Go { path: dubbo_go().await }
+    }
+}
 
 /// A node, and a directory for the tree and for the applications' files.
 struct TreeFixture {
@@ -63,13 +80,23 @@ impl TreeFixture {
     }
 
     /// Starts a Dubbo provider or consumer without cached metadata, and waits for its success.
-    async fn start_dubbo(&self, class_path: &str, role: &str, metadata_type: &str) -> Child {
+    async fn start_dubbo(&self, program: &DubboProgram, role: &str, metadata_type: &str) -> Child {
         let home = self.home.path().join(role);
         fs::create_dir(&home).unwrap();
-        let mut command = java(class_path);
-        command.args(["pair.Single", role, metadata_type]).arg(self.node().address().to_string());
+        let server = self.node().address().to_string();
+        let mut command;
+        match program {
+            DubboProgram::Java { class_path } => {
+                command = java(class_path);
+                command.args(["pair.Single", role, metadata_type, &server]);
+            }
+            DubboProgram::Go { path } => {
+                command = Command::new(path);
+                command.args(["-role", role, "-metadata", metadata_type, "-server", &server]);
+            }
+        }
         command.current_dir(home).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut process = command.kill_on_drop(true).spawn().expect("Java starts");
+        let mut process = command.kill_on_drop(true).spawn().expect("the program starts");
         let mut lines = BufReader::new(process.stdout.as_mut().expect("piped")).lines();
         let line = tokio::time::timeout(2 * JVM_START_TIMEOUT, lines.next_line()).await;
         let line = line.expect("a line in time").unwrap().unwrap_or_default();
@@ -78,7 +105,7 @@ impl TreeFixture {
     }
 
     /// Waits until a new consumer could find the provider.
-    async fn wait_for_dubbo_provider(&self, metadata_type: &str) {
+    async fn wait_for_dubbo_provider(&self, program: &DubboProgram, metadata_type: &str) {
         wait_until("the provider's instance and metadata", JVM_START_TIMEOUT, async || {
             let list = self.get_json("/nacos/v1/ns/instance/list?serviceName=provider").await;
             let instance = list["hosts"].get(0)?;
@@ -89,7 +116,8 @@ impl TreeFixture {
             let configs = self.get_json("/quorate/v1/configs").await.to_string();
             let has_group = |group: &str| configs.contains(&format!(r#""group":"{group}""#));
             let has_metadata = metadata_type == "local" || has_group(revision);
-            (has_group("mapping") && has_group("dubbo") && has_metadata).then_some(())
+            let has_definition = matches!(program, DubboProgram::Go { .. }) || has_group("dubbo");
+            (has_group("mapping") && has_definition && has_metadata).then_some(())
         })
         .await;
     }
@@ -146,61 +174,92 @@ enum Pruning {
 }
 
 /// Prunes while a provider with `register-mode=instance` runs, and then starts a consumer.
-async fn check_new_consumer_after(pruning: Pruning, metadata_type: &str) {
-    let class_path = compile("dubbo", "dubbo", &[]).await;
-    let fixture = TreeFixture::start().await;
-    let node = fixture.node();
-    let before_provider = node.publish(&key("app.yaml"), "a: 1\n").await.acknowledged();
-    let _provider = fixture.start_dubbo(&class_path, "provider", metadata_type).await;
-    fixture.wait_for_dubbo_provider(metadata_type).await;
+async fn check_new_consumer_after(program: &DubboProgram, pruning: Pruning) {
+    for metadata_type in ["local", "remote"] {
+        let fixture = TreeFixture::start().await;
+        let node = fixture.node();
+        let before_provider = node.publish(&key("app.yaml"), "a: 1\n").await.acknowledged();
+        let _provider = fixture.start_dubbo(program, "provider", metadata_type).await;
+        fixture.wait_for_dubbo_provider(program, metadata_type).await;
 
-    let apply = "apply -f TREE -n public --prune --force";
-    let restore = format!("config restore -n public --to {before_provider} --prune --yes");
-    match pruning {
-        Pruning::TreeWithoutDubboFiles => fixture.write("public/DEFAULT_GROUP/app.yaml", "a: 1\n"),
-        Pruning::TreeWithOutdatedDubboFiles => fixture.export_outdated_dubbo_files().await,
-        Pruning::Restore => {}
+        let apply = "apply -f TREE -n public --prune --force";
+        let restore = format!("config restore -n public --to {before_provider} --prune --yes");
+        match pruning {
+            Pruning::TreeWithoutDubboFiles => {
+                fixture.write("public/DEFAULT_GROUP/app.yaml", "a: 1\n")
+            }
+            Pruning::TreeWithOutdatedDubboFiles => fixture.export_outdated_dubbo_files().await,
+            Pruning::Restore => {}
+        }
+        node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
+        fixture.cli(if matches!(pruning, Pruning::Restore) { &restore } else { apply }).await;
+        assert_eq!(node.read(&key("unused.yaml")).await, None);
+        fixture.start_dubbo(program, "consumer", metadata_type).await;
     }
-    node.publish(&key("unused.yaml"), "a: 1\n").await.acknowledged();
-    fixture.cli(if matches!(pruning, Pruning::Restore) { &restore } else { apply }).await;
-    assert_eq!(node.read(&key("unused.yaml")).await, None);
-    fixture.start_dubbo(&class_path, "consumer", metadata_type).await;
+}
+
+/// Starts a provider and then a consumer, under the guide's policy and under a generated freeze.
+async fn check_start_under_policy(program: &DubboProgram) {
+    let freeze = "namespace freeze public --for 1d";
+    for protect in ["config publish public/QUORATE/policy.json TREE", freeze] {
+        let fixture = TreeFixture::start().await;
+        fs::write(fixture.tree(), POLICY).unwrap();
+        fixture.cli(protect).await;
+        let blocked = fixture.node().try_publish(&key("app.yaml"), "a: 1\n").await.unwrap();
+        assert_eq!(blocked.status, 409);
+        let _provider = fixture.start_dubbo(program, "provider", "remote").await;
+        fixture.wait_for_dubbo_provider(program, "remote").await;
+        fixture.start_dubbo(program, "consumer", "remote").await;
+    }
 }
 
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn dubbo_consumer_starts_after_prune() {
-    check_new_consumer_after(Pruning::TreeWithoutDubboFiles, "local").await;
-}
-
-#[tokio::test]
-#[ignore = "applications: builds a Java application"]
-async fn dubbo_consumer_starts_after_prune_with_remote_metadata() {
-    check_new_consumer_after(Pruning::TreeWithoutDubboFiles, "remote").await;
+    check_new_consumer_after(&DubboProgram::java().await, Pruning::TreeWithoutDubboFiles).await;
 }
 
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn dubbo_consumer_starts_after_outdated_tree() {
-    check_new_consumer_after(Pruning::TreeWithOutdatedDubboFiles, "local").await;
-}
-
-#[tokio::test]
-#[ignore = "applications: builds a Java application"]
-async fn dubbo_consumer_starts_after_outdated_tree_with_remote_metadata() {
-    check_new_consumer_after(Pruning::TreeWithOutdatedDubboFiles, "remote").await;
+    check_new_consumer_after(&DubboProgram::java().await, Pruning::TreeWithOutdatedDubboFiles)
+        .await;
 }
 
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
 async fn dubbo_consumer_starts_after_restore() {
-    check_new_consumer_after(Pruning::Restore, "local").await;
+    check_new_consumer_after(&DubboProgram::java().await, Pruning::Restore).await;
 }
 
 #[tokio::test]
 #[ignore = "applications: builds a Java application"]
-async fn dubbo_consumer_starts_after_restore_with_remote_metadata() {
-    check_new_consumer_after(Pruning::Restore, "remote").await;
+async fn dubbo_provider_and_consumer_start_under_policy_and_freeze() {
+    check_start_under_policy(&DubboProgram::java().await).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Go application"]
+async fn dubbo_go_consumer_starts_after_prune() {
+    check_new_consumer_after(&DubboProgram::go().await, Pruning::TreeWithoutDubboFiles).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Go application"]
+async fn dubbo_go_consumer_starts_after_outdated_tree() {
+    check_new_consumer_after(&DubboProgram::go().await, Pruning::TreeWithOutdatedDubboFiles).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Go application"]
+async fn dubbo_go_consumer_starts_after_restore() {
+    check_new_consumer_after(&DubboProgram::go().await, Pruning::Restore).await;
+}
+
+#[tokio::test]
+#[ignore = "applications: builds a Go application"]
+async fn dubbo_go_provider_and_consumer_start_under_policy_and_freeze() {
+    check_start_under_policy(&DubboProgram::go().await).await;
 }
 
 /// Follows "Keep passwords out of Git" in docs/guides/gitops.md. The application's greeting is a

@@ -6,14 +6,9 @@ use super::{assert_no_failure, run_client, run_with_new_cluster};
 use crate::harness::{Cluster, Key};
 
 /// The example in docs/guides/policies.md, with a freeze that is always in effect.
-const POLICY: &str = r#"{
-  "rules": [
-    {"group": "DEFAULT_GROUP", "approvals": 1, "strategy": "standard", "freeze": true},
-    {"group": "QUORATE", "approvals": 1, "freeze": true},
-    {"group": "dubbo", "dataId": "*:*:*:provider:*"},
-    {"group": "dubbo", "dataId": "*:*:*:consumer:*"},
-    {"group": "dubbo", "approvals": 1, "freeze": true}
-  ],
+pub(crate) const POLICY: &str = r#"{
+  "rules": [{"group": "*", "approvals": 1, "strategy": "standard", "freeze": true}],
+  "exemptDubbo": true,
   "freezes": [{"until": "2999-01-01T00:00:00Z"}]
 }"#;
 

@@ -1,4 +1,4 @@
-//! The guide's example policy, and what the CLI tells authors and reviewers under a policy.
+//! What the CLI tells authors and reviewers under a policy.
 
 use serde_json::json;
 
@@ -6,7 +6,6 @@ use super::caller::{Caller, GROUP, assert_error, ok};
 use crate::auth::fixture::AuthCluster;
 use crate::harness::Options;
 
-const GUIDE: &str = include_str!("../../../docs/guides/policies.md");
 const APPROVAL: &str = r#"{"rules": [{"approvals": 1, "freeze": true}]}"#;
 /// The manual step holds each rollout until the test promotes or aborts it.
 const HELD: &str = r#"{
@@ -46,28 +45,6 @@ async fn run(caller: &Caller, line: &str, code: i32) -> String {
 #[track_caller]
 fn assert_contains(output: &str, expected: &str) {
     assert!(output.contains(expected), "{expected:?} is not in:\n{output}");
-}
-
-#[tokio::test]
-async fn example_policy_admits_dubbo_metadata_and_protects_its_rules() {
-    let (_, rest) = GUIDE.split_once("```json\n").unwrap();
-    let Team { author, auth: _auth, .. } = Team::start(rest.split_once("```").unwrap().0).await;
-    for (group, data_id, status) in [
-        ("9e107d9d372bb6826bd81d3542a419d6", "shop", 200),
-        ("mapping", "com.acme.Orders", 200),
-        ("dubbo", "com.acme.Orders:::provider:shop", 200),
-        ("dubbo", "com.acme.Orders:1.0:eu:consumer:web", 200),
-        ("dubbo", "com.acme.Orders::.condition-router", 409),
-        ("dubbo", "com.acme.Orders:provider:.configurators", 409),
-        ("dubbo", "shop.tag-router", 409),
-        ("dubbo", "dubbo.properties", 409),
-        ("DEFAULT_GROUP", "app.yaml", 409),
-        ("DEFAULT_GROUP", "a:::provider:b", 409),
-    ] {
-        let changes = author.changes(group, data_id, "a: 1");
-        let response = author.post("changes", &json!({"changes": changes})).await;
-        assert_eq!(response.status, status, "{group}/{data_id}: {response:?}");
-    }
 }
 
 #[tokio::test]

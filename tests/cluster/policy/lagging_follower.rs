@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::caller::{Caller, GROUP, assert_error, ok};
+use super::dubbo::{EXEMPTING, MAPPING, write};
 use crate::harness::{Cluster, Options, READY_TIMEOUT, TestResponse, wait_until};
 
 /// Starts a proxy for the connections to a node's peer port. It delays the data for the node while
@@ -81,6 +82,22 @@ impl Lagging {
         };
         tokio::join!(self.follower.send("POST", &publish, &Value::Null), resume).0
     }
+
+    /// Like [`Self::publish_behind`], for two versions of a mapping that a policy exempts.
+    async fn map_behind(&self, unseen: &str, content: &str) -> TestResponse {
+        let path = self.leader.config_path("mapping", "com.acme.Orders");
+        self.follower.read("mapping", "com.acme.Orders").await;
+        self.is_open.send_replace(false);
+        let revision = write(&self.leader, MAPPING, unseen).await.revision();
+        let resume = async {
+            wait_until("the follower's proposal", READY_TIMEOUT, async || {
+                (self.leader.get(&path).await.revision() > revision).then_some(())
+            })
+            .await;
+            self.is_open.send_replace(true);
+        };
+        tokio::join!(write(&self.follower, MAPPING, content), resume).0
+    }
 }
 
 #[tokio::test]
@@ -142,5 +159,14 @@ async fn lagging_follower_applies_current_policy() {
         lagging.is_open.send_replace(true);
     };
     ok(&tokio::join!(follower.publish("app", "four"), resume).0);
+
+    // The follower exempts the write for an older version of the mapping, or for none.
+    ok(&leader.publish_policy(EXEMPTING).await);
+    for (unseen, content) in [("a", "b"), ("a,b", "a,c")] {
+        let blocked = lagging.map_behind(unseen, content).await;
+        assert_error(&blocked, 409, "approval_required", "need 1 approval");
+        assert_eq!(leader.read("mapping", "com.acme.Orders").await.as_deref(), Some(unseen));
+    }
+    ok(&lagging.map_behind("a,b,c", "a,b,c,d").await);
     cluster.wait_converged().await;
 }

@@ -250,3 +250,120 @@ fn is_interface_name(data_id: &str) -> bool {
         && simple_name.contains(char::is_uppercase)
         && !is_capitalized_extension
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const RECORDED: &str = include_str!("../../../../../tests/fixtures/dubbo/published.txt");
+    const MAPPING: [&str; 3] = ["prod", "mapping", "com.acme.Orders"];
+
+    fn name(path: &str) -> [&str; 3] {
+        let (group, data_id) = path.split_once('/').unwrap();
+        ["prod", group, data_id]
+    }
+
+    fn recorded() -> Vec<([&'static str; 3], &'static str)> {
+        let lines = RECORDED.lines().filter(|line| !line.starts_with('#'));
+        let split = lines.map(|line| line.split_once(' ').unwrap());
+        let all: Vec<_> = split.map(|(path, content)| (name(path), content)).collect();
+        assert!(all.len() >= 12);
+        all
+    }
+
+    fn recorded_json() -> impl Iterator<Item = ([&'static str; 3], &'static str)> {
+        recorded().into_iter().filter(|(name, _)| name[1] != MAPPING_GROUP)
+    }
+
+    #[test]
+    fn recorded_data_can_be_created_and_published_again() {
+        for (name, content) in recorded() {
+            assert!(has_dubbo_name(name) && is_published_by_dubbo(name, content), "{name:?}");
+            assert!(is_dubbo_write(name, None, Some(content)), "{name:?}");
+            assert!(is_dubbo_write(name, Some(content), Some(content)), "{name:?}");
+            assert_eq!(is_dubbo_write(name, Some(content), None), name[1] != MAPPING_GROUP);
+        }
+    }
+
+    #[test]
+    fn other_content_under_recorded_name_is_neither_recognized_nor_exempt() {
+        for (name, content) in recorded() {
+            let appended = format!("{content}\nthreads: 8");
+            for other in ["", "threads: 8", "a=1", "{}", r#"{"threads": 8}"#, &appended] {
+                assert!(!is_published_by_dubbo(name, other), "{name:?}: {other}");
+                assert!(!is_dubbo_write(name, Some(content), Some(other)), "{name:?}: {other}");
+                assert!(!is_dubbo_write(name, Some(other), Some(content)), "{name:?}: {other}");
+                assert!(!is_dubbo_write(name, Some(other), None), "{name:?}: {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn content_must_agree_with_every_part_of_name() {
+        for ([namespace, group, data_id], content) in recorded_json() {
+            let parts: Vec<_> = data_id.split(':').collect();
+            for changed in 0..parts.len() {
+                let mut parts: Vec<_> = parts.iter().map(|it| (*it).to_owned()).collect();
+                parts[changed].push('1');
+                let other = parts.join(":");
+                assert!(!is_published_by_dubbo([namespace, group, &other], content), "{other}");
+            }
+            let is_in_any_group = is_published_by_dubbo([namespace, "1", data_id], content);
+            assert_eq!(is_in_any_group, parts.len() > 1, "{data_id}");
+        }
+    }
+
+    #[test]
+    fn unknown_key_is_recognized_but_not_exempt() {
+        for (name, content) in recorded_json() {
+            let mut extended: Value = serde_json::from_str(content).unwrap();
+            extended["spring"] = json!({"threads": 8});
+            let extended = extended.to_string();
+            assert!(is_published_by_dubbo(name, &extended), "{name:?}");
+            assert!(!is_dubbo_write(name, None, Some(&extended)), "{name:?}");
+            assert!(!is_dubbo_write(name, Some(&extended), Some(content)), "{name:?}");
+            assert!(!is_dubbo_write(name, Some(&extended), None), "{name:?}");
+        }
+    }
+
+    #[test]
+    fn lookalikes_are_not_recognized() {
+        let nested = format!(r#"{{"app":"a","revision":"7","services":{}"#, "[".repeat(100_000));
+        for (path, content, expected) in [
+            ("mapping/com.acme.v2.API", "shop, cart\n", true),
+            ("mapping/com.acme.Properties", "商店", true),
+            ("0/shop", r#"{"app":"shop"}"#, true),
+            ("mapping/routes.yaml", "shop", false),
+            ("mapping/Routes.YAML", "shop", false),
+            ("mapping/my-app.Routes", "shop", false),
+            ("mapping/com.acme.Orders", "shop,,cart", false),
+            ("dubbo/com.acme.Orders", "shop", false),
+            ("G/kafka:consumer:orders.yaml", r#"{"interface":"kafka","side":"consumer"}"#, false),
+            ("G/redis:6379", r#"{"app":"redis"}"#, false),
+            ("7/a", r#"["a","7"]"#, false),
+            ("7/a", r#"{"app":"b","app":"a","revision":"7"}"#, false),
+            ("7/a", &nested, false),
+            ("v7/a", r#"{"app":"a","revision":"v7"}"#, false),
+        ] {
+            assert_eq!(is_published_by_dubbo(name(path), content), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn mapping_may_only_gain_names() {
+        for (stored, next, expected) in [
+            ("shop", "shop,cart", true),
+            ("shop,cart", "cart,pay,shop", true),
+            ("shop\n", "shop\n,cart", true),
+            ("shop\n", "shop,cart\n", true),
+            ("shop", "cart", false),
+            ("shop,cart", "shop", false),
+            ("shop", "shop2", false),
+            ("shop", "shop ,cart", false),
+        ] {
+            assert_eq!(is_dubbo_write(MAPPING, Some(stored), Some(next)), expected, "{next}");
+        }
+    }
+}

@@ -133,6 +133,9 @@ impl RoleGrants<'_> {
         }
         if application.uses_dubbo() {
             self.service(DEFAULT_GROUP, name, "w");
+            // dubbo-go gives up on an interface unless it can list itself as a consumer. All teams
+            // share these lists, but no call is routed to their entries.
+            self.service(DEFAULT_GROUP, "consumers:*", "w");
         }
         for interface in application.interfaces.iter().map(stored_interface) {
             self.service(DEFAULT_GROUP, &format!("providers:{interface}:*"), "w");

@@ -128,6 +128,7 @@ fn dubbo_application_writes_only_its_own_metadata() {
         ("DEFAULT_GROUP", service, "providers:a.Cart___Api::", "rw"),
         ("DEFAULT_GROUP", service, "providers:a.Cart___Api2::", "r"),
         ("DEFAULT_GROUP", service, "providers:a.Bill::", "r"),
+        ("DEFAULT_GROUP", service, "consumers:a.Bill::", "rw"),
         ("DEFAULT_GROUP", service, "billing", "r"),
     ] {
         let path = ResourcePath { namespace: "prod", group, kind, name };

@@ -39,6 +39,7 @@ mod spring_loaders;
 mod spring_precedence;
 mod spring_profiles;
 mod spring_reach;
+mod teams;
 mod webhooks;
 
 use std::net::SocketAddr;

@@ -12,8 +12,9 @@ import org.apache.dubbo.config.bootstrap.DubboBootstrap;
 
 /**
  * One provider or one consumer with application-level discovery. In a process of its own, a consumer
- * knows only what the server has. Arguments: "provider" or "consumer", the metadata type, and a node's
- * address. Prints one line: a provider after it has started, and a consumer after its first call.
+ * knows only what the server has. Arguments: "provider" or "consumer", the metadata type, a node's
+ * address, and optionally another register mode. Prints one line: a provider after it has started, and a
+ * consumer after its first call.
  */
 public class Single {
     public static void main(String[] args) {
@@ -24,7 +25,7 @@ public class Single {
             address.set(null, "127.0.0.1");
             ApplicationConfig application = new ApplicationConfig(args[0]);
             application.setQosEnable(false);
-            application.setRegisterMode("instance");
+            application.setRegisterMode(args.length > 3 ? args[3] : "instance");
             application.setMetadataType(args[1]);
             DubboBootstrap dubbo = DubboBootstrap.newInstance().application(application);
             dubbo.registry(new RegistryConfig("nacos://" + args[2]));

@@ -73,7 +73,6 @@ pub(crate) use self::request::{
 use super::operation::error::{OperationError, Subject};
 use super::operation::propose::is_conflict;
 use crate::auth::{Allowed, Read, Write};
-pub use crate::domain::operation::dubbo;
 use crate::domain::policy::emergency::Emergency;
 use crate::domain::policy::enforce::PolicyOverride;
 

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # stop_node reads `node`
 # Follows the commands of the GitOps guide, loses the data, and catches up as the backup page says.
 
 export QUORATE_NAMESPACE=prod

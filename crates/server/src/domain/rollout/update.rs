@@ -307,7 +307,7 @@ impl<'a> RolloutUpdate<'a> {
         if was_pending {
             self.settle_approvals(state);
         }
-        transaction.kv = self.record_writes(state.feature_level());
+        transaction.kv = self.record_writes(state.header().cluster.feature_level);
         if publishes && self.after.progress.state == RolloutState::Completed {
             transaction.kv.extend(self.before.rollout.applied.iter().map(AppliedWrite::to_kv));
         }

@@ -43,8 +43,8 @@ pub(super) fn warnings(state: &State, user: &str) -> Vec<String> {
         let count =
             if unknown == 1 { "1 token has".to_owned() } else { format!("{unknown} tokens have") };
         warnings.push(format!(
-            "{count} an unknown creator, who may be user {user:?}. Compare `quorate token list` with \
-             `quorate audit {}`",
+            "{count} an unknown creator. If user {user:?} was an administrator, compare `quorate \
+             token list` with `quorate audit {}`",
             shell::option("--user", user)
         ));
     }

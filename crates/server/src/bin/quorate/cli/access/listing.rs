@@ -51,21 +51,12 @@ pub(super) async fn list_tokens_by(ctx: &CommandContext, user: &str) -> Result<S
         let count = pluralize(unknown, "token");
         print_error(&format!("warning: the list omits {count} with an unknown creator"));
     }
-    access.tokens.retain(|it| it.creator.as_ref().is_some_and(|name| is_name_of(name, user)));
+    access.tokens.retain(|it| it.creator.as_deref() == Some(user));
     Ok(if ctx.is_json {
         pretty_json(&access)
     } else {
         format_table(&access, AccessListing::Tokens)
     })
-}
-
-/// Returns whether a recorded name is that of `user`. The name of an LDAP or OIDC user is
-/// `ISSUER SUBJECT` or `ISSUER NAME (SUBJECT)`, of which the subject or the name suffices.
-fn is_name_of(recorded: &str, user: &str) -> bool {
-    let Some((_, rest)) = recorded.split_once(' ') else { return recorded == user };
-    let parts = rest.strip_suffix(')').and_then(|it| it.rsplit_once(" ("));
-    let (name, subject) = parts.unwrap_or((rest, rest));
-    [recorded, name, subject].iter().any(|it| it.to_lowercase() == user.to_lowercase())
 }
 
 /// Shows the record that has this name or ID.
@@ -204,22 +195,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn external_creator_matches_by_name_or_subject() {
-        for (recorded, user, expected) in [
-            ("ada", "ada", true),
-            ("ada", "Ada", false),
-            ("staff Ada", "ada", true),
-            ("staff Ada", "staff", false),
-            ("sso Ada Lee (7)", "ada lee", true),
-            ("sso Ada Lee (7)", "7", true),
-            ("sso Ada Lee (7)", "sso Ada Lee (7)", true),
-            ("sso Ada Lee (7)", "Lee", false),
-        ] {
-            assert_eq!(is_name_of(recorded, user), expected, "{recorded} {user}");
-        }
-    }
 
     #[test]
     fn listings_are_formatted_as_tables() {

@@ -18,7 +18,7 @@ pub(in crate::cli) enum TokenCommand {
     /// List API tokens
     #[command(visible_alias = "ls")]
     List {
-        /// Show only the tokens that this local, LDAP or OIDC user created
+        /// Show only the tokens that this user created, even if the user has been removed
         #[arg(long, value_name = "USER")]
         creator: Option<String>,
     },

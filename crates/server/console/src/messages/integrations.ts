@@ -92,8 +92,8 @@ export const INTEGRATIONS = {
   ],
   webhookBotSecretKept: ["Leave empty to keep the stored secret.", "留空则保留已保存的密钥。"],
   webhookChatEventsHint: [
-    "Select none for approval requests, pauses, rollbacks, and services that go down or recover.",
-    "不选表示审批请求、暂停、回滚，以及服务不可用和恢复。",
+    "Select none for approval requests, emergencies, pauses, rollbacks, and services that go down or recover.",
+    "不选表示审批请求、紧急发布、暂停、回滚，以及服务不可用和恢复。",
   ],
   webhookEvents: ["Events", "事件"],
   webhookEventsHint: ["Select none for all events.", "不选表示所有事件。"],

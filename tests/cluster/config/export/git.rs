@@ -39,7 +39,9 @@ async fn only_committed_content_is_no_local_edit() {
     assert_names(&site.fails(EXPORT).await, &["  public/G/a.yaml", "the section"], &["git"]);
     commit(&site);
 
-    // `git status` would not show this edit.
+    // `git status` would not show this edit, and the history has its content.
+    site.publish("a.yaml", "a: edited\n").await;
+    site.publish("a.yaml", "a: 1\n").await;
     git(&site, &format!("update-index --assume-unchanged {A}"));
     site.write(A, "a: edited\n");
     assert_names(&site.fails(EXPORT).await, &["  public/G/a.yaml"], &["the section"]);

@@ -40,7 +40,7 @@ struct UnknownContent {
     name: ResourceName,
     path: PathBuf,
     digests: BTreeSet<String>,
-    /// The revision that was last exported, or 0.
+    /// The revision after which the history can vouch for the content: that of the last export, or 0.
     since: u64,
     /// Whether it is an exported version that is newer than the server's, as after a restore.
     is_newer: bool,
@@ -265,6 +265,11 @@ impl<'a> TreeExport<'a> {
             let md5 = committed.get(&it.path).map(|bytes| Md5::compute(bytes).to_string());
             md5.is_none_or(|md5| !it.digests.contains(&md5))
         });
+        // In a clone without notes, a return to an earlier value is an edit of the committed file.
+        let never_exported = self.unknown_contents.iter_mut().filter(|it| it.since == 0);
+        for edited in never_exported.filter(|it| committed.contains_key(&it.path)) {
+            edited.since = u64::MAX;
+        }
         let about = committed.get(&self.about_file.path);
         let about = about.and_then(|bytes| text_file::decode(bytes, None).ok());
         let about = about.and_then(|text| toml::from_str::<MetadataFile>(&text).ok());

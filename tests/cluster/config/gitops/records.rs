@@ -319,6 +319,28 @@ async fn failure_to_record_fails_only_run_without_changes() {
 }
 
 #[tokio::test]
+async fn denied_records_permit_only_creations() {
+    let workspace = start().await;
+    workspace.publish(DB, "pool: 64\n").await;
+    for (file, expected) in [((DB, "pool: 1\n"), 1), ((ADDED, "b: 1\n"), 0)] {
+        let node = workspace.client().clone();
+        let decide = move |line: &str, _: &str| {
+            if line.contains("/quorate/v1/applied") {
+                ProxyAction::Respond { status: 403, headers: &[], body: json!({}) }
+            } else {
+                ProxyAction::Forward(node.clone())
+            }
+        };
+        let line = format!("apply -f {}", workspace.check_out(&[file]));
+        let (code, output) = run_through(&line, decide).await;
+        assert_eq!(code, Some(expected), "{output}");
+        assert_contains(&output, "access to the apply records was denied");
+    }
+    workspace.assert_content(DB, Some("pool: 64\n")).await;
+    workspace.assert_content(ADDED, Some("b: 1\n")).await;
+}
+
+#[tokio::test]
 async fn metadata_change_after_comparison_is_not_overwritten() {
     let workspace = start().await;
     let names = json!({"configs": [{"namespace": "prod", "group": "G", "dataId": "app.yaml"}]});

@@ -19,7 +19,6 @@ use super::upload::{ApplyMode, ConfigUpload};
 use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
-use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::submit::plan::{ChangePlan, PlannedBatch, republish};
 use crate::cli::safe_changes::submit::report::{Submitted, UndoOutput};
 use crate::cli::safe_changes::submit::{Submission, submit};
@@ -82,7 +81,8 @@ impl ChangePlan for PlannedUpload<'_> {
 
     async fn replan(&mut self, ctx: &CommandContext) -> Result<()> {
         self.planner.aborts = AbortStage::Done;
-        self.plan = checked_plan(ctx, &self.planner).await?;
+        let plan = self.planner.plan(ctx).await?;
+        self.plan = check_conflicts(ctx, &self.planner, plan).await?;
         Ok(())
     }
 }
@@ -112,13 +112,11 @@ impl ConfigUpload {
             open: &all,
             aborts,
         };
-        let plan = checked_plan(ctx, &planner).await?;
-        if plan.lacks_records && uses_records && !self.flags.force {
-            print_error(
-                "warning: the cluster's feature level is below 12, so apply overwrites changes that \
-                 were made on the server; to detect them, pass --base",
-            );
+        let plan = planner.plan(ctx).await?;
+        if let Some(warning) = plan.records_warning.filter(|_| uses_records && !self.flags.force) {
+            print_error(&format!("warning: {warning}"));
         }
+        let plan = check_conflicts(ctx, &planner, plan).await?;
         let open = if self.reports_drift() {
             // A change that has not reached a configuration yet is no drift.
             OpenRollouts::default()
@@ -240,9 +238,12 @@ impl ConfigUpload {
     }
 }
 
-/// Makes a plan, and fails if it would lose a change on the server. A drift report lists those instead.
-async fn checked_plan(ctx: &CommandContext, planner: &UploadPlanner<'_>) -> Result<ApplyPlan> {
-    let mut plan = planner.plan(ctx).await?;
+/// Returns a plan, or fails if it would lose a change on the server. A drift report lists those instead.
+async fn check_conflicts(
+    ctx: &CommandContext,
+    planner: &UploadPlanner<'_>,
+    mut plan: ApplyPlan,
+) -> Result<ApplyPlan> {
     let UploadPlanner { upload, open, aborts, .. } = *planner;
     let report = ConflictReport { ctx, base: upload.base.as_deref(), open, aborts };
     if upload.reports_drift() {

@@ -44,8 +44,8 @@ pub(super) struct ApplyPlan {
     pub(super) revisions: BTreeMap<ResourceName, u64>,
     /// The updates of apply records that no change carries.
     pub(super) record_updates: Vec<AppliedUpdate>,
-    /// Whether the cluster's feature level has no apply records.
-    pub(super) lacks_records: bool,
+    /// The reason why the plan was made without apply records, and its effect.
+    pub(super) records_warning: Option<&'static str>,
     /// The configurations that have a name like Dubbo's data, but other content.
     dubbo_lookalikes: BTreeSet<ResourceName>,
 }

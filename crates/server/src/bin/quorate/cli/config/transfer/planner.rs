@@ -61,10 +61,10 @@ impl UploadPlanner<'_> {
         let check = |applied, notes| BaseCheck { applied, notes, open, aborts };
         let base = match self.base {
             Some(tree) => Some(check(&tree.files, None)),
-            None => records.files().map(|files| check(files, Some(self.notes))),
+            None => records.known().map(|files| check(files, Some(self.notes))),
         };
         let mut plan = ApplyPlan::skipping(input);
-        plan.lacks_records = matches!(records, AppliedRecords::Disabled);
+        plan.records_warning = records.warning();
         let overwrites = upload.flags.force && self.base.is_none();
         let records = records.files();
         let mut draft = PlanDraft { upload, input, rows: &rows, records, base, overwrites, plan };

@@ -23,7 +23,9 @@ pub(super) enum AppliedRecords {
     Kept(AppliedFiles),
     /// The cluster's feature level has no records.
     Disabled,
-    /// The command does not use records, or the user may read no configuration and can only create.
+    /// The request was denied, so no record is known, and none is written.
+    Denied,
+    /// The command does not use records.
     Unused,
 }
 
@@ -38,7 +40,7 @@ impl AppliedRecords {
                 let path =
                     format!("{APPLIED_PATH}?consistency=linearizable&namespace={namespace}{after}");
                 let page = match ctx.server.get_json::<AppliedPage>(&path).await {
-                    Err(error) if error_status(&error) == Some(403) => return Ok(Self::Unused),
+                    Err(error) if error_status(&error) == Some(403) => return Ok(Self::Denied),
                     page => page?,
                 };
                 if !page.is_enabled {
@@ -53,10 +55,31 @@ impl AppliedRecords {
         Ok(Self::Kept(files))
     }
 
+    /// Returns the warning for a command that relies on the records, if it lacks them.
+    pub(super) const fn warning(&self) -> Option<&'static str> {
+        match self {
+            Self::Disabled => Some(
+                "the cluster's feature level is below 12, so apply overwrites changes that were made \
+                 on the server; to detect them, pass --base",
+            ),
+            Self::Denied => Some(
+                "access to the apply records was denied, so apply neither uses nor updates them",
+            ),
+            Self::Kept(_) | Self::Unused => None,
+        }
+    }
+
+    /// Returns the records to compare with, unless the command overwrites without a comparison.
+    pub(super) fn known(&self) -> Option<&AppliedFiles> {
+        static NONE: AppliedFiles = AppliedFiles::new();
+        self.files().or(matches!(self, Self::Denied).then_some(&NONE))
+    }
+
+    /// Returns the records, if the command can write them.
     pub(super) const fn files(&self) -> Option<&AppliedFiles> {
         match self {
             Self::Kept(files) => Some(files),
-            Self::Disabled | Self::Unused => None,
+            Self::Disabled | Self::Denied | Self::Unused => None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The cluster's certificate authority (CA), which issues the server and client certificates.
 //!
-//! New keys are ECDSA P-256, which all SDKs and browsers accept. Certificates have key usages and
-//! key identifiers, which the strict verification of Python 3.13 requires.
+//! Certificates have key usages and key identifiers, which the strict verification of Python 3.13
+//! requires.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use quorate::auth::credentials::tokens::{random_id, random_string};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber,
 };
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -120,6 +120,15 @@ impl CertificateAuthority {
         let is_signed = certificate.verify_signature(Some(ca.public_key())).is_ok();
         Ok(is_signed && certificate.issuer().as_raw() == ca.subject().as_raw())
     }
+}
+
+/// Generates an ECDSA P-256 key, which all SDKs, proxies and browsers accept. rcgen's default, P-384,
+/// makes every handshake slower.
+///
+/// # Errors
+/// The system random number generator failed.
+pub(super) fn generate_key() -> Result<KeyPair> {
+    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }
 
 /// Parses a private key (PEM).

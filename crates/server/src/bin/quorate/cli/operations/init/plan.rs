@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::auth::credentials::tokens::random_string;
 use quorate::settings::ClusterSecret;
-use rcgen::KeyPair;
 
-use super::certificates::{CertificateAuthority, CertificateHolder, expiry_date, parse_key};
+use super::certificates::{
+    CertificateAuthority, CertificateHolder, expiry_date, generate_key, parse_key,
+};
 use super::layout::{ClusterLayout, LAYOUT_FILE, NodeAddress, SETTINGS_FILE};
 use crate::cli::operations::secret_files::{
     self, CLUSTER_SECRET, FIRST_PASSWORD, PRIVATE, SECRET_FILES, UNFINISHED, read,
@@ -144,7 +145,7 @@ impl InitPlan {
         let path = self.directory.join(CA_CERTIFICATE);
         let key = self.permanent(CA_KEY, PRIVATE, || {
             ensure!(read(&path)?.is_none(), "{} has no key {CA_KEY} beside it", path.display());
-            Ok(KeyPair::generate()?.serialize_pem().into_bytes())
+            Ok(generate_key()?.serialize_pem().into_bytes())
         })?;
         let key = parse_key(&key).with_context(|| format!("cannot use {}", key_path.display()))?;
         let self_sign = || CertificateAuthority::self_sign(&key).map(String::into_bytes);
@@ -183,7 +184,7 @@ impl InitPlan {
         let key = match read(&directory.join(key_name))? {
             Some(pem) => parse_key(&pem).with_context(|| unusable(key_name))?,
             None => {
-                let key = KeyPair::generate()?;
+                let key = generate_key()?;
                 self.add(directory, key_name, key.serialize_pem().as_bytes(), PRIVATE);
                 key
             }

@@ -89,7 +89,7 @@ async fn rollout_writes_records_only_at_completion() {
     let root = admin(&auth, 0);
     ok(&root.post("changes", &json!({"changes": [publish("a", "1")]})).await);
     let staged = json!({"changes": [publish("a", "2"), publish("new", "1")],
-        "strategy": {"steps": [{"addresses": ["127.0.0.9"], "manual": true}]}});
+        "strategy": {"steps": [{"addresses": ["127.0.0.9"], "bake": "1h"}, {"percent": 100, "bake": "1h"}]}});
     let id = root.request(&staged).await;
     wait_until("the start", READY_TIMEOUT, async || root.read(GROUP, "new").await).await;
     // A rerun of the job finds the created config equal to its file.
@@ -109,7 +109,7 @@ async fn unchanged_file_is_recorded_under_freeze_without_history() {
     let root = admin(&auth, 0);
     ok(&root.publish("a", "1").await);
     ok(&root.publish("b", "1").await);
-    ok(&root.publish_policy(r#"{"rules": [{"approvals": 1}]}"#).await);
+    ok(&root.publish_policy(r#"{"rules": [{"approvals": 1, "freeze": true}]}"#).await);
     ok(&root.post("freezes", &json!({"namespace": "dev", "durationMs": 3_600_000})).await);
     let history = "/quorate/v1/history?namespace=dev";
     let before = ok(&root.get(history).await)["records"].clone();

@@ -49,8 +49,8 @@ fn kept_line() -> String {
     format!("! kept {} configurations that Dubbo publishes\n", recorded().count())
 }
 
-fn listed_count(json: &str) -> usize {
-    serde_json::from_str::<Value>(json).unwrap()["dubbo"].as_array().unwrap().len()
+fn listed_count(json: &str, pointer: &str) -> usize {
+    serde_json::from_str::<Value>(json).unwrap().pointer(pointer).unwrap().as_array().unwrap().len()
 }
 
 #[tokio::test]
@@ -74,7 +74,7 @@ async fn apply_creates_but_neither_overwrites_nor_prunes() {
     assert_contains(&workspace.ok("apply -f ~/other --prune").await, &kept_line());
     assert_versions(&workspace, 3, None).await;
     let json = workspace.run("apply -f ~/other --prune --json").await.expect_success();
-    assert_eq!(listed_count(&json), recorded().count());
+    assert_eq!(listed_count(&json, "/dubbo"), recorded().count());
 }
 
 #[tokio::test]
@@ -104,7 +104,7 @@ async fn restore_keeps_later_versions_and_creates_missing_ones() {
 
         workspace.publish(MAPPING, "overwritten: by mistake").await;
         let json = workspace.run(&format!("{restore} --json")).await.expect_success();
-        assert_eq!(listed_count(&json), recorded().count());
+        assert_eq!(listed_count(&json, "/plan/dubbo"), recorded().count());
         workspace.assert_content(MAPPING, Some("shop")).await;
     }
 }

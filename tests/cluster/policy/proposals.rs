@@ -74,7 +74,8 @@ async fn writer_cannot_change_rules_without_rollout() {
 
 #[tokio::test]
 async fn proposal_is_denied_unless_policy_requires_approval_for_it() {
-    let dev = FrozenNamespace::start(r#"{"rules": [{"group": "G", "approvals": 1}]}"#).await;
+    let policy = r#"{"rules": [{"group": "G", "approvals": 1, "freeze": true}]}"#;
+    let dev = FrozenNamespace::start(policy).await;
     let ci = dev.admin.with_token(&dev.auth.add_user("ci", "*:*:*", "rw").await);
     let public = Caller { namespace: "public", ..ci.clone() };
     let protect_all = r#"{"rules": [{"approvals": 1}]}"#;
@@ -98,6 +99,7 @@ async fn proposal_is_denied_unless_policy_requires_approval_for_it() {
 async fn proposal_waits_for_administrator_after_policy_is_loosened_or_removed() {
     let mut dev = FrozenNamespace::start(POLICY).await;
     let ci = dev.user("ci", "rw").await;
+    dev.unfreeze().await;
     let plain = propose(&ci, "plain").await;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1000;
     let changes = ci.changes(RULES, "scheduled", "{}");
@@ -109,7 +111,6 @@ async fn proposal_waits_for_administrator_after_policy_is_loosened_or_removed() 
     let by_administrator = propose(&dev.user("ada", "rwa").await, "own").await;
     dev.run("role grant ci dev:*:* a").await;
 
-    dev.unfreeze().await;
     let loosen = dev.admin.changes(RULES, "policy.json", r#"{"rules": [{"group": "X"}]}"#);
     let loosened =
         ok(&dev.admin.post("changes", &json!({"changes": loosen, "emergency": "x"})).await);
@@ -289,7 +290,7 @@ async fn job_without_administer_permission_applies_policy_from_directory() {
         assert!(error.contains("repeat the command with --request-approval"), "{error}");
         let error = apply(&["--emergency", "x"]).await.expect_failure();
         assert!(error.contains("administer permission"), "{error}");
-        let dry_run = apply(&["--request-approval", "--dry-run"]).await;
+        let dry_run = apply(&["--request-approval", "--abort-rollouts", "--dry-run"]).await;
         let is_preview = dry_run.stderr.contains("only a preview");
         assert!(dry_run.success && dry_run.stderr.contains(NOTICE) && !is_preview, "{dry_run:?}");
         // The second commit replaces the rollout of the first.

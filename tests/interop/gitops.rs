@@ -201,9 +201,9 @@ async fn check_new_consumer_after(program: &DubboProgram, pruning: Pruning) {
 /// Starts a provider and then a consumer, under the guide's policy and under a generated freeze.
 async fn check_start_under_policy(program: &DubboProgram) {
     let freeze = "namespace freeze public --for 1d";
-    for protect in ["config publish public/QUORATE/policy.json TREE", freeze] {
+    for protect in ["apply -f TREE", freeze] {
         let fixture = TreeFixture::start().await;
-        fs::write(fixture.tree(), POLICY).unwrap();
+        fixture.write("public/QUORATE/policy.json", POLICY);
         fixture.cli(protect).await;
         let blocked = fixture.node().try_publish(&key("app.yaml"), "a: 1\n").await.unwrap();
         assert_eq!(blocked.status, 409);

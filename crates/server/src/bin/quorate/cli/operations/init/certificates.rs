@@ -90,7 +90,11 @@ impl CertificateAuthority {
         params.extended_key_usages = vec![usage];
         let certificate = params.signed_by(key, &self.issuer)?;
         // rcgen cannot reproduce the name of every CA that another tool has created.
-        ensure!(self.has_issued(&parse(certificate.der())?)?, "the CA's name is not supported");
+        ensure!(
+            self.has_issued(&parse(certificate.der())?)?,
+            "cannot issue certificates with ca.pem, because its subject repeats an attribute or has \
+             an unusual encoding; remove ca.pem and ca.key, and replace the nodes' certificates later"
+        );
         Ok(certificate.pem())
     }
 

@@ -41,7 +41,6 @@ impl TeamsCluster {
         let options = Options::default().long_write_deadline();
         let options = options.with("--rollout-check-interval", "100ms");
         let auth = AuthCluster::start_with(1, options).await;
-        auth.cluster.wait_for_feature_level().await;
         Self {
             home: tempfile::tempdir().unwrap(),
             admin: auth.token("nacos").to_owned(),

@@ -78,9 +78,10 @@ async fn developers_have_the_access_that_each_namespace_sets() {
 #[tokio::test]
 async fn each_team_deploys_and_reviews_only_its_groups() {
     let teams = TeamsCluster::with_teams().await;
-    for name in ["prod/shop/unused", "prod/pay/unused"] {
-        assert_eq!(teams.config_access(&teams.admin, name).await, "rw");
+    for team in ["shop", "pay"] {
+        teams.write(&format!("former/prod/{team}/unused"), "x");
     }
+    teams.as_admin(&format!("apply -f {}", teams.home.path().join("former").display())).await;
     teams.require_approvals().await;
     let ci = teams.credential("shop.ci.prod").await;
     let job = teams.job("shop");

@@ -33,7 +33,6 @@ impl Pipeline {
         let options = Options::default().long_write_deadline();
         let options = options.with("--rollout-check-interval", "100ms");
         let auth = AuthCluster::start_with(1, options).await;
-        auth.cluster.wait_for_feature_level().await;
         let admin = Caller::new(auth.cluster.client(0), "dev").with_token(auth.token("nacos"));
         let deployer = admin.with_token(auth.token("dev"));
         let secrets = admin.changes("QUORATE", "secrets.json", "{}");

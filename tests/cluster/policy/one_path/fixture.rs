@@ -73,7 +73,6 @@ impl Site {
         let options =
             Options::default().long_write_deadline().with("--rollout-check-interval", "200ms");
         let auth = AuthCluster::start_with(1, options).await;
-        auth.cluster.wait_for_feature_level().await;
         let site = Self {
             admin: auth.token("nacos").to_owned(),
             developer: auth.add_user("dana", "*:*:*", "rw").await,

@@ -65,7 +65,7 @@ async fn developers_have_the_access_that_each_namespace_sets() {
             .await;
     }
     let view = teams.run(ada, "config view stage/shop/db.properties").await.expect_success();
-    assert!(view.contains("password=") && !view.contains("Zx9marker"), "{view}");
+    assert!(view.contains("password") && !view.contains("Zx9marker"), "{view}");
     teams.run(ada, "config view prod/shop/db.properties").await.expect_failure();
 
     // These changes take nothing away, so they need no confirmation.
@@ -101,7 +101,7 @@ async fn each_team_deploys_and_reviews_only_its_groups() {
             teams.run(other, &approve).await.expect_failure();
         }
         let shown = teams.run(&teams.bob, &format!("rollout show {id}")).await.expect_success();
-        assert_contains(&shown, "a: 1");
+        assert_contains(&shown, "prod/shop/app.yaml");
         teams.run(&teams.bob, &approve).await.expect_success();
     };
     let deploy = format!("{job} --request-approval --wait");

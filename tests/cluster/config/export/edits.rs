@@ -4,7 +4,6 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
 use super::fixture::{EXPORT, ExportSite, assert_names};
-use crate::harness::Options;
 
 const A: &str = "tree/public/G/a.yaml";
 const B: &str = "tree/public/G/b.yaml";
@@ -112,13 +111,14 @@ async fn many_deleted_configs_are_removed() {
 
 #[tokio::test]
 async fn file_stays_if_history_has_lost_its_content() {
-    let site = ExportSite::with(Options::default().with("--history-versions", "1")).await;
+    let site = ExportSite::start().await;
     site.publish("a.yaml", "a: 1\n").await;
     site.ok(EXPORT).await;
-    site.publish("a.yaml", "a: 2\n").await;
+    site.overflow_history("a.yaml").await;
     site.publish("a.yaml", "a: 3\n").await;
+    // The notes show that the file is unedited, without the history.
     site.ok(EXPORT).await;
-    site.publish("a.yaml", "a: 4\n").await;
+    site.overflow_history("a.yaml").await;
     site.ok("config delete public/G/a.yaml").await;
     assert_names(&site.ok(EXPORT).await, &["kept 1 file", "public/G/a.yaml"], &[]);
     assert_eq!(site.read(A), "a: 3\n");

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, CommandOutput, Options, quorate_with};
+use crate::harness::{Cluster, CommandOutput, Key, Options, quorate_with};
 
 pub(super) const EXPORT: &str = "config export ~/tree";
 
@@ -20,11 +20,7 @@ pub(super) struct ExportSite {
 
 impl ExportSite {
     pub(super) async fn start() -> Self {
-        Self::with(Options::default()).await
-    }
-
-    pub(super) async fn with(options: Options) -> Self {
-        let cluster = Cluster::start_standalone(&options.long_write_deadline()).await;
+        let cluster = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
         cluster.wait_for_feature_level().await;
         Self { cluster, home: tempfile::tempdir().unwrap(), programs: "/nonexistent".to_owned() }
     }
@@ -88,6 +84,15 @@ impl ExportSite {
     /// Publishes `public/G/NAME`. Flags can follow the name.
     pub(super) async fn publish(&self, name: &str, content: &str) {
         self.run(&format!("config publish public/G/{name}"), content).await.expect_success();
+    }
+
+    /// Publishes more versions of `public/G/NAME` than the history keeps.
+    pub(super) async fn overflow_history(&self, name: &str) {
+        let key = Key { group: "G".to_owned(), data_id: name.to_owned() };
+        for version in 0..105 {
+            let content = format!("version: {version}\n");
+            self.cluster.client(0).publish(&key, &content).await.acknowledged();
+        }
     }
 }
 

@@ -44,7 +44,6 @@ async fn job(
 async fn start() -> AuthCluster {
     let options = Options::default().long_write_deadline();
     let auth = AuthCluster::start_with(1, options.with("--rollout-check-interval", "100ms")).await;
-    auth.cluster.wait_for_feature_level().await;
     admin_ok(&auth.cluster, &["namespace", "create", "team"]).await;
     auth
 }

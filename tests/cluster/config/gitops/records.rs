@@ -164,17 +164,18 @@ async fn cluster_restored_from_older_backup_accepts_newer_commits() {
 #[tokio::test]
 async fn exported_version_may_be_replaced_until_server_changes() {
     let workspace = Workspace::start().await;
-    for name in [APP, DB, ADDED] {
+    let unused = "prod/G/unused";
+    for name in [APP, DB, unused] {
         workspace.publish(name, "a: 0\n").await;
     }
     workspace.ok("config export ~/tree -n prod").await;
-    workspace.delete(&format!("tree/{ADDED}"));
+    workspace.delete(&format!("tree/{unused}"));
     for (content, input) in [("a: 1\n", "tree/prod/G -n prod -g G"), ("a: 2\n", "tree")] {
         workspace.write(&format!("tree/{APP}"), content);
         workspace.ok(&format!("apply --prune -f ~/{input}")).await;
         workspace.assert_content(APP, Some(content)).await;
     }
-    workspace.assert_content(ADDED, None).await;
+    workspace.assert_content(unused, None).await;
 
     workspace.publish(DB, "a: 5\n").await;
     workspace.ok("config export ~/tree -n prod").await;

@@ -58,7 +58,9 @@ impl ConflictReport<'_> {
             Some(path) => (format!("--base {}", path.display()), "replace --base with --force"),
             None => ("the last apply".to_owned(), "pass --force"),
         };
-        let first_run = if self.base.is_none() && conflicts.iter().any(|it| !it.was_applied) {
+        let lacks_record =
+            |it: &Conflict| !it.was_applied && self.open.creator_of(&it.name).is_none();
+        let first_run = if self.base.is_none() && conflicts.iter().any(lacks_record) {
             ". If these files were deployed before the cluster had apply records, apply the last \
              deployed commit first, or pass --force once"
         } else {
@@ -87,8 +89,9 @@ impl ConflictReport<'_> {
     async fn describe(&self, conflict: &Conflict, reads_history: bool) -> String {
         let Conflict { name, exists, was_applied } = conflict;
         if let (Some(id), AbortStage::NotRequested) = (self.open.creator_of(name), self.aborts) {
+            let abort = self.ctx.command(&format!("rollout abort {id}"));
             return format!(
-                "created by rollout {id}; wait for it to end, or pass --abort-rollouts"
+                "created by rollout {id}; wait for it to end, or abort it with `{abort}` or --abort-rollouts"
             );
         }
         // The history only adds detail, so a failure to read it must not hide the conflict.

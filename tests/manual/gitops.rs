@@ -55,10 +55,14 @@ fn gitops_job_of_last_release_creates_the_records() {
 #[test]
 #[ignore = "system: needs a network namespace, ip and git"]
 fn gitops_catches_up_after_a_restore_before_clients_connect() {
-    let mut lines = Page::read("docs/operations/backup-and-restore.md").shell_lines();
+    let page = Page::read("docs/operations/backup-and-restore.md");
+    let settings = page.blocks.iter().find(|block| block.text.contains("peer_listen")).unwrap();
+    let settings = settings.text.replace("0.0.0.0", "127.0.0.1");
+    let mut lines = page.shell_lines();
     lines.retain(|line| line.starts_with("quorate apply"));
     let [command] = lines.try_into().unwrap();
     let command = command.replace("https://node-1", "http://127.0.0.1");
     let checks = include_str!("gitops_restore_checks.sh");
-    run_with_jobs(guide_commands(), &format!("catch_up() {{ {command}; }}\n{checks}"));
+    let checks = format!("catch_up() {{ {command}; }}\nhidden='{settings}'\n{checks}");
+    run_with_jobs(guide_commands(), &checks);
 }

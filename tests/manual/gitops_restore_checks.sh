@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2034 # stop_node reads `node`
+# shellcheck shell=bash disable=SC2034,SC2154 # stop_node reads `node`, and gitops.rs sets `hidden`
 # Follows the commands of the GitOps guide, loses the data, and catches up as the backup page says.
 
 export QUORATE_NAMESPACE=prod
@@ -22,23 +22,37 @@ until [ -e ~/done ]; do
   sleep 0.1
 done >~/seen &
 reader=$!
-trap 'touch ~/done; stop_node' EXIT
+trap 'touch ~/done; kill ${joiner:-} || true; stop_node' EXIT
 
 stop_node
 node=
 quorate backup restore ~/backup --data-dir ~/restored | grep "Running clients get the backup's values"
-QUORATE_SERVER=http://127.0.0.1:18848 start_node quorate serve --data-dir ~/restored --http-listen 127.0.0.1:18848
+(umask 077; echo 'a secret of all nodes, at least 32 bytes long' >~/secret)
+# Writes the settings of node $1, whose peer port follows its HTTP port unless $2 sets it.
+configure() {
+  printf '%s\n' "$2" "advertise = \"127.0.0.$1\"" "cluster_secret_file = \"$HOME/secret\"" \
+    'peers = "127.0.0.1:7848,127.0.0.2:7848,127.0.0.3:7848"' >~/"$1.toml"
+}
+configure 1 "$hidden"
+QUORATE_DATA_DIR=~/restored start_node quorate serve --config ~/1.toml
 quorate config get secrets.yaml --server http://127.0.0.1:18848 | grep example-only
 quorate namespace freeze prod --for 1h --server http://127.0.0.1:18848
 git clone ~/origin.git ~/checkout
 (cd ~/checkout && catch_up)
 quorate config replace example-only rotated --yes --emergency restore --server http://127.0.0.1:18848
 reads=$(wc -l <~/seen)
-start_node quorate serve --data-dir ~/restored
+configure 1 'http_listen = "127.0.0.1:8848"'
+QUORATE_DATA_DIR=~/restored start_node quorate serve --config ~/1.toml
 until [ "$(wc -l <~/seen)" -gt "$reads" ]; do sleep 0.1; done
 touch ~/done
 wait $reader
 if grep -v 'color: red.*rotated' ~/seen; then false; fi
+
+# The other nodes join as usual.
+configure 2 'http_listen = "127.0.0.2:8848"'
+quorate serve --config ~/2.toml --data-dir ~/joiner &
+joiner=$!
+until quorate config get secrets.yaml --server http://127.0.0.2:8848 | grep rotated; do kill -0 $joiner; sleep 0.1; done
 
 # The job continues without --force.
 quorate namespace unfreeze prod

@@ -33,9 +33,9 @@ pub(super) fn checklist(restored: &Restored, origin: RestoreOrigin<'_>) -> Vec<C
     let mut add = |kind, message: String| items.push(ChecklistItem { kind, message });
     if matches!(origin, RestoreOrigin::Backup) {
         let task = "Running clients get the backup's values as soon as this node starts, including \
-                    old passwords. To prevent that, start it with another port in http_listen (and \
-                    grpc_listen, if set), apply the last deployed commit with `quorate apply`, and \
-                    repeat other changes. Then restart it with the usual ports.";
+                    old passwords. To prevent that, start it on other client ports (http_listen, \
+                    grpc_listen) with peer_listen set to its usual port. Apply the last deployed \
+                    commit with `quorate apply`, repeat other changes, and restart it as usual.";
         add("clients", task.to_owned());
     }
     if let Some(voters) = counted("voter", &members(false))

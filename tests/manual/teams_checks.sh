@@ -9,8 +9,8 @@ credentials() { grep -E '^\S{30,}$' ~/printed; }
 
 export QUORATE_DATA_DIR=~/quorate-data
 declare -A tokens
-tokens[root]=$(quorate user add root --admin --generate)
-for name in ada bob cai dan; do tokens[$name]=$(quorate user add $name --generate); done
+for name in root ada; do tokens[$name]=$(quorate user add $name --admin --generate); done
+for name in bob cai dan; do tokens[$name]=$(quorate user add $name --generate); done
 enter_repository
 
 as() { QUORATE_TOKEN=${tokens[$1]} quorate "${@:2}"; }
@@ -28,7 +28,7 @@ edit() {
 }
 
 after_teams() {
-  echo 'a: 1' | as ada config publish dev/shop/secrets.yaml
+  echo 'a: 1' | as cai config publish dev/pay/secrets.yaml
   denied cai config get dev/shop/secrets.yaml
   mkdir configs
   printf '[unmanaged]\npatterns = ["*/*/secrets.yaml"]\n' >configs/about.toml
@@ -97,17 +97,16 @@ after_environment() {
   tokens[shop.ci.staging]=$(quorate token add shop.ci.staging)
   tokens[pay.ci.staging]=$(quorate token add pay.ci.staging)
   namespace=staging team shop succeeds apply '+ staging/shop/orders.yaml'
-  [ "$(as ada config get staging/shop/orders.yaml)" = 'pool: 1' ]
+  [ "$(quorate config get staging/shop/orders.yaml)" = 'pool: 1' ]
   # A team without files in an environment has nothing to do there.
   namespace=staging team pay succeeds apply 'no changes'
 
-  # Before she leaves, Ada is an administrator for a while, and creates a token for a job.
-  quorate role bind ROLE_ADMIN ada
+  # Before she leaves, Ada creates a token for a job.
   as ada token add shop.ci.staging
 }
 
 after_off_boarding() {
-  grep shop.ci.staging ~/printed
+  grep 'created the token .* of user "shop.ci.staging"' ~/printed
   if as ada whoami; then false; fi
   quorate access apply -f teams.toml --dry-run | grep 'no changes'
   team shop succeeds apply 'no changes'

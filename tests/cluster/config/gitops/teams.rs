@@ -78,7 +78,7 @@ async fn team_applies_its_groups_and_sees_no_others() {
 async fn reader_compares_but_records_nothing() {
     let auth = start().await;
     let admin = auth.token("nacos");
-    let reader = auth.add_user("reader", "team:*:*", "r").await;
+    let reader = auth.add_user("auditor", "team:*:*", "r").await;
     let viewer = auth.add_user("viewer", "team:*:*", "m").await;
     run(&auth, admin, &format!("config publish {SHOP}"), 0).await;
     let equal = [(SHOP, "by: hand\n")];

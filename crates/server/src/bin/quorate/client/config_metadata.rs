@@ -217,6 +217,21 @@ impl MetadataFile {
         toml::from_str(&text).with_context(|| format!("invalid {}", path.display()))
     }
 
+    /// Parses a text without the sections whose keys are foreign, even if these are invalid.
+    pub(crate) fn parse_without(text: &str, is_foreign: impl Fn(&str) -> bool) -> Result<Self> {
+        let mut file = match toml::from_str::<Self>(text) {
+            Ok(file) => file,
+            // Only this first error has a line number.
+            Err(error) => {
+                let table: toml::Table = toml::from_str(text)?;
+                let own = table.into_iter().filter(|(key, _)| !is_foreign(key)).collect();
+                toml::Value::Table(own).try_into::<Self>().map_err(|_| error)?
+            }
+        };
+        file.sections.retain(|key, _| !is_foreign(key));
+        Ok(file)
+    }
+
     /// Returns the patterns of the configurations that the directory does not manage.
     pub(crate) fn unmanaged(&self) -> &[ResourceNamePattern] {
         &self.unmanaged

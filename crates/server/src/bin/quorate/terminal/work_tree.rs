@@ -4,6 +4,7 @@
 //! that are marked as unchanged. The commands here run nothing that a repository names.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -79,6 +80,34 @@ pub(crate) fn committed<'a>(
         }
     }
     Ok(contents)
+}
+
+/// Returns those of the [resolved](resolve) paths that Git could commit, but that no commit in the
+/// history of `HEAD` has.
+///
+/// # Errors
+/// A path is in a work tree, and Git is missing or fails.
+pub(crate) fn never_committed<'a>(
+    paths: impl Iterator<Item = &'a Path>,
+) -> Result<BTreeSet<&'a Path>> {
+    const LOG: &str = "--literal-pathspecs log --no-show-signature --no-follow --no-renames \
+                       --full-history --root -m --format= --name-only -z --ignore-missing --stdin";
+    let mut unknown = committable(paths)?;
+    for (root, mut paths) in by_work_tree(unknown.iter().copied()) {
+        paths.retain(|path| !relative(root, path).iter().any(u8::is_ascii_control));
+        let mut input = b"HEAD\n--\n".to_vec();
+        input.extend(paths.iter().flat_map(|path| relative(root, path).into_iter().chain(*b"\n")));
+        let output = git(root, &LOG.split(' ').collect::<Vec<_>>(), &input)?;
+        for name in output.split(|it| *it == 0) {
+            unknown.remove(root.join(OsStr::from_bytes(name)).as_path());
+        }
+    }
+    Ok(unknown)
+}
+
+/// Returns the [resolved](resolve) paths that are in a work tree.
+pub(crate) fn in_work_tree<'a>(paths: impl Iterator<Item = &'a Path>) -> BTreeSet<&'a Path> {
+    by_work_tree(paths).into_values().flatten().collect()
 }
 
 /// Splits the first object from the output of `git cat-file`. A missing one has no size.

@@ -12,8 +12,10 @@ mod directory;
 mod export;
 mod export_file;
 mod export_history;
+mod export_links;
 mod export_notes;
 mod export_refusal;
+mod export_replaced;
 mod export_tree;
 mod file_names;
 mod import_formats;
@@ -22,6 +24,7 @@ mod metadata_edit;
 mod planner;
 mod records;
 mod registry;
+mod tree_place;
 mod unmanaged;
 mod upload;
 

@@ -99,8 +99,11 @@ impl ConfigUpload {
         let base = self.base.as_deref().map(|path| self.folder(path, ctx.namespace.as_deref()));
         let base = base.map(|folder| BaseTree::read(&folder, &self.groups, &input)).transpose()?;
         let uses_records = self.keeps_records(&input) && base.is_none();
-        let notes =
-            if uses_records { ExportNotes::read(&self.path)? } else { ExportNotes::default() };
+        let notes = if uses_records {
+            ExportNotes::read(&self.path, self.prunes())?
+        } else {
+            ExportNotes::default()
+        };
         let all = self.load_rollouts(ctx).await?;
         let aborts =
             if self.rollout.abort_rollouts { AbortStage::Ahead } else { AbortStage::NotRequested };

@@ -9,10 +9,10 @@ use super::content::is_redelivered;
 use super::digests::{DigestComparison, digests_of};
 use super::directory::{Folder, NoConfigFiles};
 use super::export_notes::ExportNotes;
+use super::export_replaced::FileParts;
 use super::input::{InputConfig, Layout, TransferInput};
 use super::records::AppliedFiles;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
-use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::pluralize;
@@ -92,12 +92,12 @@ pub(super) struct BaseCheck<'a> {
 
 impl BaseCheck<'_> {
     /// Returns a conflict if writing over `live` would lose a change that was made on the server.
-    /// `new` is the content and metadata to publish, or `None` for a deletion.
+    /// `new` is the file and the content to publish, or `None` for a deletion.
     pub(super) fn conflict(
         &self,
         name: &ResourceName,
         live: &CurrentConfig,
-        new: Option<(&str, &FileMetadata)>,
+        new: Option<(&InputConfig, &str)>,
     ) -> Option<Conflict> {
         let exists = live.content().is_some();
         let applied = self.applied.get(name);
@@ -110,16 +110,34 @@ impl BaseCheck<'_> {
         let is_accounted_for = applied.map_or(!exists, |applied| {
             let compared = DigestComparison { name, applied, live };
             compared.is_unchanged()
-                && new.is_none_or(|(content, metadata)| {
-                    !compared.replaces_unknown_field(metadata)
+                && new.is_none_or(|(file, content)| {
+                    !compared.replaces_unknown_field(&file.metadata)
                         && !compared.undoes_freeze_change(content)
                 })
         });
-        let is_conflict = !is_from_rollout && !is_accounted_for && !self.is_exported(name, live);
+        let is_intended = || match new {
+            Some((file, _)) => self.is_edited_export(name, file, live),
+            None => self.is_exported(name, live),
+        };
+        let is_conflict = !is_from_rollout && !is_accounted_for && !is_intended();
         is_conflict.then(|| Conflict { name: name.clone(), exists, was_applied: applied.is_some() })
     }
 
-    /// Returns whether the input started as an export of exactly this version.
+    /// Returns whether a file started as an export of exactly this version. The notes outlive an export
+    /// that is discarded, which brings back the applied file, or the parts that the export replaced.
+    fn is_edited_export(
+        &self,
+        name: &ResourceName,
+        file: &InputConfig,
+        live: &CurrentConfig,
+    ) -> bool {
+        let Some(note) = self.notes.and_then(|it| it.get(name)) else { return false };
+        self.is_exported(name, live)
+            && self.applied.get(name) != Some(&digests_of(name, file))
+            && !note.replaced.is_restored_by(&FileParts::of(&file.content, &file.metadata))
+    }
+
+    /// Returns whether an export has written exactly this version to the input.
     fn is_exported(&self, name: &ResourceName, live: &CurrentConfig) -> bool {
         let version = self.notes.zip(live.md5());
         version.is_some_and(|(notes, md5)| notes.vouches_for(name, live.revision, &md5))
@@ -148,7 +166,7 @@ impl BaseCheck<'_> {
     ) -> bool {
         // A base lists every earlier file, but one that never equaled the server has no record.
         let is_new = self.notes.is_none();
-        self.is_exported(name, live)
+        self.is_edited_export(name, new, live)
             || self.applied.get(name).map_or(is_new, |it| *it != digests_of(name, new))
     }
 }

@@ -1,36 +1,26 @@
 //! Reads configurations from a directory or a ZIP archive: a tree of `NAMESPACE/GROUP/DATA-ID` files,
 //! the files of one group, or a Nacos export of `GROUP/DATA-ID` files.
 
+mod listing;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::codec::archive::{self, Archive, ArchiveEntry, Unrecognized};
 use quorate::codec::shell;
-use quorate_core::content::MAX_CONTENT_UNITS;
 
+use self::listing::{EXPECTED_LAYOUT, FolderEntry, FolderListing, TREE_DEPTH};
 use super::file_names::{NOTES_DIRECTORY, file_name, is_hidden, is_project_file, is_tool_file};
-use super::input::{InputConfig, Layout, TransferInput, too_large};
+use super::input::{InputConfig, Layout, TransferInput};
 use super::unmanaged::{TreeLevel, UnmanagedConfigs, has_patterns};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
-use crate::terminal::text_file;
-
-/// Maximum size of a file whose content can fit in a configuration. The content limit is in UTF-16
-/// code units, each of which takes at most three bytes in UTF-8. A byte order mark adds three.
-const MAX_FILE_BYTES: u64 = 3 * MAX_CONTENT_UNITS as u64 + 3;
 
 /// Maximum size of the contents of an archive after decompression, in bytes.
 pub(super) const MAX_UNPACKED_BYTES: usize = 512 << 20;
-
-/// The number of path components in `NAMESPACE/GROUP/DATA-ID`.
-const TREE_DEPTH: usize = 3;
-
-const EXPECTED_LAYOUT: &str = "expected the layout NAMESPACE/GROUP/DATA-ID";
 
 /// The error for a directory that has no configurations, or none in the selected namespace.
 #[derive(Debug, thiserror::Error)]
@@ -47,116 +37,15 @@ pub(super) struct Folder<'a> {
     pub(super) group: Option<&'a str>,
 }
 
-/// An entry found by the directory scan: a file, or a directory at the depth where a file is
-/// expected.
-struct FolderEntry<'a> {
-    /// The components of the path relative to the root.
-    parts: Vec<String>,
-    path: PathBuf,
-    /// The content, if the entry is in an archive.
-    unpacked: Option<&'a [u8]>,
-}
-
-impl FolderEntry<'_> {
-    fn source(&self) -> String {
-        self.parts.join("/")
+/// Returns the files of a directory that could be a `DATA-ID` or a `GROUP/DATA-ID`. A tree has none, and
+/// neither has a directory that `apply` cannot read.
+pub(super) fn shallow_files(directory: &Path) -> BTreeSet<String> {
+    let mut listing = FolderListing::default();
+    if listing.scan(directory, &[]).is_err() || listing.depth() >= TREE_DEPTH {
+        return BTreeSet::new();
     }
-
-    fn bytes(&self) -> Result<Vec<u8>> {
-        let file = self.path.display();
-        let is_nested =
-            self.parts.len() > TREE_DEPTH || self.unpacked.is_none() && self.path.is_dir();
-        ensure!(!is_nested, "{file}: directory nested too deeply, {EXPECTED_LAYOUT}");
-        if let Some(bytes) = self.unpacked {
-            return Ok(bytes.to_vec());
-        }
-        let metadata = fs::metadata(&self.path).with_context(|| file.to_string())?;
-        ensure!(metadata.is_file(), "{file}: not a regular file");
-        ensure!(metadata.len() <= MAX_FILE_BYTES, "{file}: {}", too_large(metadata.len()));
-        fs::read(&self.path).with_context(|| format!("cannot read {file}"))
-    }
-
-    fn text(&self, encoding: Option<&str>) -> Result<String> {
-        text_file::decode_one_of_many(&self.bytes()?, encoding)
-            .with_context(|| self.path.display().to_string())
-    }
-}
-
-/// The contents of an archive, or of a directory down to [`TREE_DEPTH`].
-#[derive(Default)]
-struct FolderListing<'a> {
-    entries: Vec<FolderEntry<'a>>,
-    top_directories: BTreeSet<String>,
-    hidden: Vec<FolderEntry<'a>>,
-    /// The files named [`METADATA_FILE`], in any case.
-    metadata: Vec<FolderEntry<'a>>,
-}
-
-impl<'a> FolderListing<'a> {
-    fn scan(&mut self, directory: &Path, parents: &[String]) -> Result<()> {
-        let paths = fs::read_dir(directory).and_then(|entries| {
-            entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<BTreeSet<_>>>()
-        });
-        for path in paths.with_context(|| format!("cannot read {}", directory.display()))? {
-            let name = file_name(&path)?;
-            let parts = [parents, std::slice::from_ref(&name)].concat();
-            if !is_hidden(&name) && parts.len() < TREE_DEPTH && path.is_dir() {
-                self.scan(&path, &parts)?;
-                self.top_directories.extend(parents.is_empty().then_some(name));
-            } else {
-                self.push(FolderEntry { parts, path, unpacked: None });
-            }
-        }
-        Ok(())
-    }
-
-    /// Lists the files of an archive, without the prefix `root`.
-    fn unpacked(files: &'a [ArchiveEntry], root: &str) -> Self {
-        let mut listing = Self::default();
-        for ArchiveEntry { name, content, .. } in files {
-            let parts = name.strip_prefix(root).unwrap_or(name).split('/').map(str::to_owned);
-            listing.push(FolderEntry {
-                parts: parts.collect(),
-                path: name.into(),
-                unpacked: Some(content),
-            });
-        }
-        listing
-    }
-
-    fn push(&mut self, entry: FolderEntry<'a>) {
-        let source = entry.source();
-        if source.split('/').any(is_hidden) {
-            self.hidden.push(entry);
-        } else if source.eq_ignore_ascii_case(METADATA_FILE) {
-            self.metadata.push(entry);
-        } else {
-            self.entries.push(entry);
-        }
-    }
-
-    /// Returns whether there is a configuration file at the top level, and no entry as deep as
-    /// `NAMESPACE/GROUP/DATA-ID`.
-    fn is_flat(&self) -> bool {
-        self.depth() < TREE_DEPTH
-            && self.entries.iter().any(|it| matches!(&*it.parts, [name] if !is_project_file(name)))
-    }
-
-    fn depth(&self) -> usize {
-        self.entries.iter().map(|entry| entry.parts.len()).max().unwrap_or_default()
-    }
-
-    fn has_export_metadata(&self) -> bool {
-        self.hidden.iter().any(|entry| archive::is_metadata(&entry.source()))
-    }
-
-    /// Returns the group of each file that could be a `GROUP/DATA-ID`.
-    fn groups(&self) -> impl Iterator<Item = &String> {
-        self.entries.iter().filter_map(|entry| match &*entry.parts {
-            [group, name] if !is_project_file(name) && name != METADATA_FILE => Some(group),
-            _ => None,
-        })
-    }
+    let files = listing.entries.iter().map(FolderEntry::source);
+    files.filter(|it| it.contains('/') || !is_project_file(it)).collect()
 }
 
 impl Folder<'_> {
@@ -310,9 +199,15 @@ impl Folder<'_> {
         enclosing: UnmanagedConfigs,
         groups: BTreeSet<String>,
     ) -> Result<TransferInput> {
-        let mut metadata: MetadataFile = match &*listing.metadata {
+        let is_foreign = |key: &str| {
+            let parts: Vec<_> = key.split('/').collect();
+            let group = parts.get(1).filter(|_| parts.len() >= TREE_DEPTH);
+            group
+                .is_some_and(|it| !groups.is_empty() && !groups.contains(*it) && !listing.is_flat())
+        };
+        let mut metadata = match &*listing.metadata {
             [] => MetadataFile::default(),
-            [file] => toml::from_str(&file.text(self.encoding)?)
+            [file] => MetadataFile::parse_without(&file.text(self.encoding)?, is_foreign)
                 .with_context(|| format!("invalid {}", file.path.display()))?,
             [a, b, ..] => bail!("found both {} and {}; merge them", a.source(), b.source()),
         };
@@ -412,6 +307,10 @@ impl Folder<'_> {
                 [namespace, group, data_id, ..] => {
                     let name = ResourceName::new(namespace, group, data_id);
                     self.add(input, name, entry, metadata.take(&entry.source()));
+                }
+                // A file outside the selected groups must not stop their team.
+                [top, file] if !input.covers_group(top) && !input.covers_group(file) => {
+                    input.ignored.push(entry.source());
                 }
                 [top, file]
                     if !is_project_file(file)

@@ -16,7 +16,7 @@ use quorate::platform::clock;
 use serde::Serialize;
 
 use super::args::ExportArgs;
-use super::directory::{Folder, MAX_UNPACKED_BYTES};
+use super::directory::{Folder, MAX_UNPACKED_BYTES, shallow_files};
 use super::export_refusal::ExportRefusal;
 use super::export_tree::{TreeExport, TreeOutcome};
 use super::file_names::can_be_file;
@@ -179,6 +179,9 @@ impl ExportArgs {
                 ));
             }
         }
+        if !files.is_empty() {
+            check_layout(ctx, &self.path).await?;
+        }
         let mut count = 0;
         let mut reader = ctx.read_current(&files);
         while let Some((name, live)) = reader.next().await? {
@@ -196,6 +199,27 @@ impl ExportArgs {
         report.kept = kept;
         Ok(count)
     }
+}
+
+/// Fails if a directory has the server's configurations in another layout. The export would make it a
+/// tree, in which `apply` no longer reads these files.
+async fn check_layout(ctx: &CommandContext, root: &Path) -> Result<()> {
+    let files = shallow_files(root);
+    if files.is_empty() {
+        return Ok(());
+    }
+    for row in ctx.all_rows::<ConfigSummary>("/quorate/v1/configs?").await? {
+        let ResourceName { group, name, .. } = ResourceName::from(&row.name);
+        if let Some(file) = files.get(&name).or(files.get(&format!("{group}/{name}"))) {
+            bail!(
+                "it has the configuration {file}, which `apply` would no longer read next to the \
+                 export's NAMESPACE/GROUP/DATA-ID files. If the directory is part of a tree, export to \
+                 the root of that tree. Otherwise export to a new directory, and copy the files from \
+                 there. Nothing was written"
+            );
+        }
+    }
+    Ok(())
 }
 
 fn note_files(verb: &str, names: &[String], description: &str) {

@@ -40,6 +40,11 @@ impl LocalFile {
         Md5::compute(&self.bytes).to_string()
     }
 
+    pub(super) fn text(&self) -> String {
+        let text = text_file::decode(&self.bytes, None);
+        text.unwrap_or_else(|_| String::from_utf8_lossy(&self.bytes).into_owned())
+    }
+
     /// Returns the MD5 of each content that the file can stand for, because editors and Git convert
     /// line endings, and add byte order marks.
     pub(super) fn digests(&self) -> BTreeSet<String> {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
+use super::export_replaced::ReplacedParts;
 use super::file_names::NOTES_DIRECTORY;
 use super::unmanaged::spellings;
 use crate::client::config_metadata::FileMetadata;
@@ -26,6 +27,8 @@ pub(super) struct ExportedVersion {
     /// Its section of `about.toml`.
     #[serde(default, skip_serializing_if = "is_empty")]
     pub(super) metadata: FileMetadata,
+    #[serde(default)]
+    pub(super) replaced: ReplacedParts,
 }
 
 fn is_empty(metadata: &FileMetadata) -> bool {
@@ -40,11 +43,11 @@ pub(super) struct ExportNotes {
 
 impl ExportNotes {
     /// Reads the notes about the files in a directory, which is a tree, or the directory of a
-    /// namespace or a group in one.
+    /// namespace or a group in one. With `prunes`, it omits the files that may have been discarded.
     ///
     /// # Errors
     /// The file system fails.
-    pub(super) fn read(input_directory: &Path) -> Result<Self> {
+    pub(super) fn read(input_directory: &Path, prunes: bool) -> Result<Self> {
         let mut notes = Self::default();
         let mut trees = BTreeMap::new();
         for path in spellings(input_directory) {
@@ -56,10 +59,30 @@ impl ExportNotes {
         }
         // The innermost tree comes last, and so decides.
         for (root, prefix) in trees {
-            let configs = Self::of_tree(&root)?.configs.into_iter();
-            notes.configs.extend(configs.filter(|(name, _)| name.starts_with(&prefix)));
+            let mut tree = Self::of_tree(&root)?;
+            tree.configs.retain(|name, _| name.starts_with(&prefix));
+            if prunes {
+                tree.forget_discarded(&root);
+            }
+            notes.configs.extend(tree.configs);
         }
         Ok(notes)
+    }
+
+    /// Forgets each missing file that the current branch has never had. The notes outlive a checkout, a
+    /// stash and `git clean`, none of which asks for a deletion on the server.
+    fn forget_discarded(&mut self, root: &Path) {
+        let missing = self.configs.keys().filter(|name| !root.join(name).exists());
+        let missing: Vec<(String, PathBuf)> =
+            missing.map(|name| (name.clone(), work_tree::resolve(&root.join(name)))).collect();
+        let paths = missing.iter().map(|(_, path)| path.as_path());
+        let discarded = work_tree::never_committed(paths.clone())
+            .unwrap_or_else(|_| work_tree::in_work_tree(paths));
+        for (name, path) in &missing {
+            if discarded.contains(path.as_path()) {
+                self.configs.remove(name);
+            }
+        }
     }
 
     /// Reads the notes at the root of a tree. Without usable notes, nothing counts as exported, which

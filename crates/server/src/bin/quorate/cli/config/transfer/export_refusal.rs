@@ -39,8 +39,8 @@ impl ExportRefusal {
         let mut reasons = Vec::new();
         if !self.edits.is_empty() {
             reasons.push(format!(
-                "the export would overwrite local edits:\n  {}\nApply or commit them first, or pass \
-                 --force to discard them",
+                "the export would overwrite local edits:\n  {}\nTo keep them, apply them first, or \
+                 export to another directory. To discard them, pass --force",
                 self.edits.join("\n  ")
             ));
         }

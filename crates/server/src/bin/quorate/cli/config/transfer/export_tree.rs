@@ -5,15 +5,17 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use quorate_core::content::Md5;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::export_file::LocalFile;
 use super::export_history::{self, LaterChanges};
+use super::export_links::TreeLinks;
 use super::export_notes::{ExportNotes, ExportedVersion};
 use super::export_refusal::ExportRefusal;
-use super::file_names::is_hidden;
+use super::export_replaced::{FileParts, ReplacedParts};
+use super::file_names::visible_entries;
 use super::metadata_edit;
 use super::unmanaged::UnmanagedConfigs;
 use crate::cli::config::secret_files;
@@ -61,6 +63,9 @@ pub(super) struct TreeExport<'a> {
     /// The first name and the MD5 of each file. Several names can refer to one.
     files: BTreeMap<FileIdentity, (ResourceName, String)>,
     paths: BTreeSet<PathBuf>,
+    names: BTreeSet<String>,
+    /// The files whose content changes.
+    written: Vec<(ResourceName, PathBuf)>,
     unknown_contents: Vec<UnknownContent>,
     /// The fields of each section that are neither the server's nor the last export's.
     unknown_fields: Vec<(String, FileMetadata)>,
@@ -94,6 +99,8 @@ impl<'a> TreeExport<'a> {
             sections: BTreeMap::new(),
             files: BTreeMap::new(),
             paths: BTreeSet::new(),
+            names: BTreeSet::new(),
+            written: Vec::new(),
             unknown_contents: Vec::new(),
             unknown_fields: Vec::new(),
             with_secrets: Vec::new(),
@@ -120,8 +127,17 @@ impl<'a> TreeExport<'a> {
             "{other} and {name} differ, but map to the same file, through a link or because the \
              file system ignores case; export to a .zip file instead"
         );
-        let metadata = self.add_section(name, live);
-        self.notes.set(name, Some(ExportedVersion { revision: live.revision, md5, metadata }));
+        let local = self.about.take(&name.to_string());
+        let metadata = self.add_section(name, live, &local);
+        let old = FileParts::of(&file.text(), &local);
+        // Once the user's own edit is on the server, the earlier exports can no longer be discarded.
+        let is_settled = |it: &ExportedVersion| it.md5 != md5 && file.digests().contains(&md5);
+        let earlier = self.old_notes.get(name).filter(|it| !is_settled(it));
+        let replaced = earlier.map_or_else(ReplacedParts::default, |it| it.replaced.clone());
+        let replaced = replaced.and(&old, &FileParts::of(content, &metadata));
+        self.notes
+            .set(name, Some(ExportedVersion { revision: live.revision, md5, metadata, replaced }));
+        self.names.insert(name.to_string());
         if self.paths.insert(file.path.clone()) && file.bytes != content.as_bytes() {
             self.add_content(name, live, file).await?;
         }
@@ -164,14 +180,19 @@ impl<'a> TreeExport<'a> {
                 || !secret_files::has_secret(self.ctx, name, live, &old).await?;
         }
         let write = if is_first_secret { FileAction::WritePrivate } else { FileAction::Write };
+        self.written.push((name.clone(), file.path.clone()));
         self.changes.push(file.change(write(content.as_bytes().to_vec())));
         Ok(())
     }
 
     /// Plans the section of a configuration, and returns it.
-    fn add_section(&mut self, name: &ResourceName, live: &CurrentConfig) -> FileMetadata {
+    fn add_section(
+        &mut self,
+        name: &ResourceName,
+        live: &CurrentConfig,
+        local: &FileMetadata,
+    ) -> FileMetadata {
         let key = name.to_string();
-        let local = self.about.take(&key);
         let mut stored = live.metadata();
         for field in stored.fields_mut() {
             field.get_or_insert_default();
@@ -179,7 +200,7 @@ impl<'a> TreeExport<'a> {
         let differing = without(local.clone(), &stored);
         // A field that repeats a default stays.
         let section = live.explicit_metadata(name).or(without(local.clone(), &differing));
-        if section != local {
+        if section != *local {
             self.sections.insert(key.clone(), section.clone());
         }
         let unknown = match self.old_notes.get(name) {
@@ -194,17 +215,12 @@ impl<'a> TreeExport<'a> {
 
     /// Returns the names of the tree's files. `namespace` limits the search.
     pub(super) fn file_names(&self, namespace: Option<&str>) -> Vec<ResourceName> {
-        let entries = |path: PathBuf| -> Vec<String> {
-            let entries = fs::read_dir(path).into_iter().flatten().flatten();
-            let names = entries.filter_map(|it| it.file_name().into_string().ok());
-            names.filter(|it| !is_hidden(it)).collect()
-        };
         let mut names = Vec::new();
-        let mut namespaces = entries(self.root.to_owned());
+        let mut namespaces = visible_entries(self.root);
         namespaces.retain(|id| namespace.is_none_or(|it| it == id));
         for namespace in namespaces {
-            for group in entries(self.root.join(&namespace)) {
-                let files = entries(self.root.join(&namespace).join(&group));
+            for group in visible_entries(&self.root.join(&namespace)) {
+                let files = visible_entries(&self.root.join(&namespace).join(&group));
                 names.extend(files.iter().map(|it| ResourceName::new(&namespace, &group, it)));
             }
         }
@@ -253,7 +269,33 @@ impl<'a> TreeExport<'a> {
             let list = if is_removed { &mut self.outcome.removed } else { &mut self.outcome.kept };
             list.push(name.to_string());
         }
+        self.check_links()?;
         self.write()
+    }
+
+    /// Fails if a file would also change under a name that is not exported, because the next `apply`
+    /// would publish it there.
+    fn check_links(&self) -> Result<()> {
+        if self.written.is_empty() {
+            return Ok(());
+        }
+        let links = TreeLinks::of(self.root);
+        let is_affected = |other: &&ResourceName| {
+            let key = other.to_string();
+            !self.names.contains(&key)
+                && !self.outcome.removed.contains(&key)
+                && !self.unmanaged.contains(other)
+        };
+        for (name, path) in &self.written {
+            if let Some(other) = links.names_of(path).iter().find(is_affected) {
+                bail!(
+                    "writing {name} would also change {other}, which is the same file through a link. \
+                     If the server has the same content for both, export them together. Otherwise \
+                     replace the link with a copy. Nothing was written"
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Forgets the unknown contents and fields that are committed in Git.

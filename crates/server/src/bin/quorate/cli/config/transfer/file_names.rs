@@ -1,5 +1,6 @@
 //! Tells the files of configurations from the other files in a repository, by their names.
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -20,6 +21,13 @@ pub(super) fn file_name(path: &Path) -> Result<String> {
 /// Returns whether a name is that of a hidden file, an editor's backup or an operating system's file.
 pub(super) fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || name.ends_with('~') || archive::is_system_name(name)
+}
+
+/// Returns the names in a directory that are not hidden. An unreadable directory has none.
+pub(super) fn visible_entries(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.filter_map(|it| it.file_name().into_string().ok());
+    names.filter(|it| !is_hidden(it)).collect()
 }
 
 /// Returns whether a path belongs to Git or to an export's notes. Listing it as ignored would add noise

@@ -196,7 +196,7 @@ impl<'a> PlanDraft<'a> {
         }
         // Dubbo deletes the metadata of its old revisions, which is no conflict.
         let base = self.protection().filter(|_| !only_creates);
-        let new = Some((content.as_str(), &config.metadata));
+        let new = Some((config, content.as_str()));
         let conflict = base.and_then(|base| base.conflict(name, live, new));
         // An export writes the key next to the files, where it stays when a user edits them.
         let key = &config.metadata.encrypted_data_key;

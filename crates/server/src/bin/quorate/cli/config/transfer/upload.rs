@@ -14,11 +14,12 @@ use super::directory::Folder;
 use super::file_names::{can_be_file, is_hidden};
 use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::input::{Layout, TransferInput};
+use super::tree_place::place_in_tree;
 use super::unmanaged::TreeLevel;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::MAX_CHANGES;
-use crate::client::resource_name::ResourceName;
+use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
 use crate::terminal::output::pluralize;
 
 /// The procedure that `quorate apply` and `config import` share.
@@ -164,6 +165,44 @@ impl ConfigUpload {
             }
             Layout::Tree => {}
         }
+        self.check_place(ctx, input)
+    }
+
+    /// Rejects a part of a tree that an omitted flag would send to the default namespace or group.
+    fn check_place(&self, ctx: &CommandContext, input: &TransferInput) -> Result<()> {
+        if !matches!(self.mode, ApplyMode::Apply { .. }) || input.configs.is_empty() {
+            return Ok(());
+        }
+        let absolute = std::path::absolute(&self.path)?;
+        let place = match input.layout {
+            Layout::Tree => None,
+            Layout::Export => place_in_tree(&absolute, 1),
+            Layout::Flat => place_in_tree(&absolute, 2),
+            Layout::File => absolute.parent().and_then(|it| place_in_tree(it, 2)),
+        };
+        let Some(place) = place else { return Ok(()) };
+        let flags = [
+            ("--namespace", ctx.namespace.as_deref(), DEFAULT_NAMESPACE),
+            ("--group", self.names.group.as_deref(), DEFAULT_GROUP),
+        ];
+        let path = self.path.to_string_lossy();
+        let mut words = vec![format!("apply -f {}", shell::quote(&path))];
+        let mut omitted = Vec::new();
+        for ((flag, given, default), part) in flags.into_iter().zip(&place) {
+            words.push(shell::option(flag, given.unwrap_or(part)));
+            if given.is_none() && part != default {
+                omitted.push(format!("without {flag} it would go to {default}"));
+            }
+        }
+        words.extend(self.flags.dry_run.then(|| "--dry-run".to_owned()));
+        ensure!(
+            omitted.is_empty(),
+            "{path} belongs to {} in its tree, but {}. Nothing was changed. Add the flags to your \
+             command, as in `{}`",
+            place.join("/"),
+            omitted.join(", and "),
+            ctx.command(&words.join(" "))
+        );
         Ok(())
     }
 

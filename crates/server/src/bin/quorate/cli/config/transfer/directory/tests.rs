@@ -1,5 +1,6 @@
 //! Tests of directory layouts.
 
+use std::fs;
 use std::io::Write as _;
 
 use super::*;

@@ -3,4 +3,5 @@
 mod edits;
 mod fixture;
 mod git;
+mod layout;
 mod secrets;

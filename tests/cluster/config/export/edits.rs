@@ -7,6 +7,7 @@ use super::fixture::{EXPORT, ExportSite, assert_names};
 
 const A: &str = "tree/public/G/a.yaml";
 const B: &str = "tree/public/G/b.yaml";
+const APPLY: &str = "apply -f ~/tree";
 
 async fn exported() -> ExportSite {
     let site = ExportSite::start().await;
@@ -181,4 +182,41 @@ async fn export_writes_through_links_and_removes_only_them() {
     site.ok(EXPORT).await;
     assert!(site.path(A).is_symlink() && !site.path(B).is_symlink());
     assert_eq!(site.read("shared.yaml"), "a: 2\n");
+}
+
+#[tokio::test]
+async fn discarded_export_vouches_for_nothing() {
+    let site = exported().await;
+    let about = site.read("tree/about.toml");
+    site.ok(APPLY).await;
+    for content in ["a: 2\n", "a: 3\n"] {
+        site.publish("a.yaml", content).await;
+        site.ok(EXPORT).await;
+    }
+    for old in ["a: 1\n", "a: 1\r\n", "a: 2\n", "a: 1\nmore: 1\n"] {
+        site.write(A, old);
+        assert_names(&site.fails(APPLY).await, &["public/G/a.yaml: changed"], &["b.yaml"]);
+    }
+    site.write(A, "a: 3\nmore: 1\n");
+    site.ok(APPLY).await;
+
+    // Only the section is discarded, and the file is edited.
+    site.publish("b.yaml --app cart", "b: 1\n").await;
+    site.ok(EXPORT).await;
+    site.write(B, "b: 2\n");
+    site.write("tree/about.toml", &about);
+    assert_names(&site.fails(APPLY).await, &["public/G/b.yaml: changed"], &["a.yaml"]);
+    site.write("tree/about.toml", &about.replace("shop", "mine"));
+    site.ok(APPLY).await;
+}
+
+#[tokio::test]
+async fn edit_may_be_repeated_on_top_of_export() {
+    let site = exported().await;
+    site.ok(APPLY).await;
+    site.write(A, "a: 2\n");
+    site.publish("a.yaml", "a: 1\nhotfix: 1\n").await;
+    site.ok(&format!("{EXPORT} --force")).await;
+    site.write(A, "a: 2\nhotfix: 1\n");
+    assert_names(&site.ok(APPLY).await, &["+a: 2"], &[]);
 }

@@ -92,3 +92,42 @@ async fn export_runs_no_program_of_the_repository() {
     git(&site, &format!("hash-object {A}"));
     assert!(marker.exists());
 }
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn export_on_other_branch_changes_nothing_on_server() {
+    let site = start().await;
+    let prune = "apply -f ~/tree --prune";
+    site.write(A, "password: old\n");
+    commit(&site);
+    site.ok(prune).await;
+    site.publish("a.yaml", "password: new\n").await;
+    site.publish("theirs.yaml", "b: 1\n").await;
+    git(&site, "checkout -b side");
+    site.ok(&format!("{EXPORT} --reveal")).await;
+    commit(&site);
+    git(&site, "checkout -");
+    let conflicts = ["G/a.yaml: changed", "G/theirs.yaml: created"];
+    assert_names(&site.fails(prune).await, &conflicts, &[]);
+
+    git(&site, "merge side");
+    git(&site, "rm tree/public/G/theirs.yaml");
+    site.write("tree/about.toml", "");
+    site.write(A, "password: new\npool: 8\n");
+    commit(&site);
+    assert_names(&site.ok(prune).await, &["theirs.yaml", "+pool: 8"], &[]);
+}
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn uncommitted_file_is_pruned_only_where_git_ignores_it() {
+    let site = start().await;
+    let prune = "apply -f ~/tree --prune";
+    site.publish("a.yaml", "a: 1\n").await;
+    site.ok(EXPORT).await;
+    git(&site, "clean -d --force");
+    site.write("tree/public/G/b.yaml", "b: 1\n");
+    assert_names(&site.fails(prune).await, &["G/a.yaml: created"], &[]);
+    site.write(".gitignore", "tree/\n");
+    assert_names(&site.ok(prune).await, &["G/a.yaml"], &[]);
+}

@@ -115,7 +115,7 @@ async fn export_on_other_branch_changes_nothing_on_server() {
     site.write("tree/about.toml", "");
     site.write(A, "password: new\npool: 8\n");
     commit(&site);
-    assert_names(&site.ok(prune).await, &["theirs.yaml", "+pool: 8"], &[]);
+    assert_names(&site.ok(prune).await, &["- public/G/theirs.yaml", "~ public/G/a.yaml"], &[]);
 }
 
 #[tokio::test]

@@ -45,20 +45,25 @@ fn read_head(state: &State, key: &KvKey) -> Option<ChainHead> {
 
 /// Returns the KV writes that append a record to the replicated audit log and advance its head.
 pub(crate) fn writes(state: &State, record: &AuditRecord) -> Vec<KvOp> {
-    let revision = state.kv_entry(&head_key()).map(|entry| entry.modify_revision);
-    let (line, end) = chain::append(&read_head(state, &head_key()).unwrap_or_default(), record);
-    let mut writes = vec![
-        put(
-            head_key(),
-            revision.map_or(Precondition::Absent, Precondition::Written),
-            serde_json::to_vec(&end).unwrap_or_default(),
-        ),
-        put(record_key(end.number), Precondition::Any, line),
-    ];
-    if let Some(old) = end.number.checked_sub(MAX_RECORDS).filter(|old| *old > 0) {
-        let key = record_key(old);
-        writes.push(KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete });
+    writes_of_all(state, std::slice::from_ref(record))
+}
+
+/// Like [`writes`], for several records in one transaction.
+pub(crate) fn writes_of_all(state: &State, records: &[AuditRecord]) -> Vec<KvOp> {
+    let mut head = read_head(state, &head_key()).unwrap_or_default();
+    let mut writes = Vec::new();
+    for record in records {
+        let (line, end) = chain::append(&head, record);
+        writes.push(put(record_key(end.number), Precondition::Any, line));
+        if let Some(old) = end.number.checked_sub(MAX_RECORDS).filter(|old| *old > 0) {
+            let key = record_key(old);
+            writes.push(KvOp { key, precondition: Precondition::Any, mutation: Mutation::Delete });
+        }
+        head = end;
     }
+    let revision = state.kv_entry(&head_key()).map(|entry| entry.modify_revision);
+    let expected = revision.map_or(Precondition::Absent, Precondition::Written);
+    writes.insert(0, put(head_key(), expected, serde_json::to_vec(&head).unwrap_or_default()));
     writes
 }
 

@@ -1,6 +1,7 @@
 //! Imports the users and roles of another cluster, with their password hashes. An existing user or
 //! role that differs is kept unless the request asks to replace it.
 
+mod audit_items;
 pub(crate) mod metadata;
 mod regex_permissions;
 
@@ -130,7 +131,7 @@ pub(crate) async fn import(
     let matched = matched.await.unwrap_or_default();
     let what = format!("{} users, {} roles", users.len(), roles.len());
     transaction
-        .commit("access import", &what, |state| {
+        .commit_itemized("access import", &what, audit_items::describe, |state| {
             let (writes, report) = plan(state, request, &ids, &matched);
             Ok((if *dry_run { Vec::new() } else { writes }, report))
         })

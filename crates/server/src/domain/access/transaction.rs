@@ -97,6 +97,18 @@ impl AccessTransaction<'_> {
         resource: &str,
         decide: impl Fn(&State) -> Result<(Vec<KvOp>, T), AccessChangeError>,
     ) -> Result<T, AccessChangeError> {
+        self.commit_itemized(action, resource, |_| Vec::new(), decide).await
+    }
+
+    /// Like [`Self::commit`], with a further audit record for each resource that `itemize` finds in
+    /// the writes.
+    pub(super) async fn commit_itemized<T>(
+        self,
+        action: &str,
+        resource: &str,
+        itemize: fn(&[KvOp]) -> Vec<String>,
+        decide: impl Fn(&State) -> Result<(Vec<KvOp>, T), AccessChangeError>,
+    ) -> Result<T, AccessChangeError> {
         let Self { node, actor, deadline, access: _ } = self;
         // Catch up with the leader first, because the records may have just changed through another
         // node.
@@ -104,7 +116,9 @@ impl AccessTransaction<'_> {
         let with_record = move |state: &State| {
             let (mut writes, done) = decide(state)?;
             if !writes.is_empty() {
-                writes.extend(replicated::writes(state, &self.record(actor, action, resource)));
+                let mut records = vec![self.record(actor, action, resource)];
+                records.extend(itemize(&writes).iter().map(|it| self.record(actor, action, it)));
+                writes.extend(replicated::writes_of_all(state, &records));
             }
             Ok((writes, done))
         };

@@ -162,7 +162,8 @@ impl ClientFinding {
             }
             Self::Denied { action, resource, .. } => {
                 format!(
-                    "Run `quorate role grant ROLE {} {action}` for one of the user's roles.",
+                    "Run `quorate role grant ROLE {} {action}` for one of the user's roles. If its \
+                     name starts with `team:`, edit the teams file instead, or bind a second role.",
                     quote(resource)
                 )
             }

@@ -71,6 +71,13 @@ async fn apply(
         }
     }
     warnings.extend(revocation_notice(&body));
+    if let AccessChange::Grant { role, .. }
+    | AccessChange::Revoke { role, .. }
+    | AccessChange::Bind { role, .. }
+    | AccessChange::Unbind { role, .. } = &body
+    {
+        teams::warn_if_owned(role);
+    }
     if let AccessChange::Grant { resource, .. } = &body {
         warnings.extend(unknown_namespace(server, resource).await);
     }
@@ -102,6 +109,7 @@ async fn create_role(ctx: &CommandContext, role: &str) -> Result<String> {
     if report.taken.is_empty() {
         bail!("role {role:?} already exists");
     }
+    teams::warn_if_owned(role);
     if ctx.is_json {
         return Ok(format!("{:#}\n", json!({"done": true})));
     }

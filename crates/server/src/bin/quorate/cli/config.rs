@@ -119,7 +119,11 @@ impl ApiCommand for ConfigCommand {
         let text = match self {
             Self::List(args) => list(ctx, args).await?,
             Self::Get { config, revision, key } => {
-                get(ctx, &config.resolve(ctx)?, revision, key).await?
+                let name = config.resolve(ctx)?;
+                match get(ctx, &name, revision, key).await {
+                    Ok(text) => text,
+                    Err(error) => return Err(masked_diff::suggest_view(ctx, &name, error).await),
+                }
             }
             Self::View { config, id } => masked_diff::view(ctx, &config.resolve(ctx)?, id).await?,
             Self::Publish(args) => return args.perform(ctx, PublishMode::Replace).await,

@@ -65,11 +65,12 @@ impl CredentialKind {
         match self {
             Self::None | Self::OperatorKey(_) => self.advice_if_rejected(),
             Self::Password(_) | Self::SavedLogin(_) => {
-                "Ask an administrator for the permission (`quorate role grant`), or use another user"
+                "Ask an administrator for the permission (`quorate role grant`, or the teams file for \
+                 a `team:` role), or use another user"
             }
             Self::Token => {
                 "Ask an administrator to grant the permission to one of the token's roles (`quorate \
-                 role grant`), or use another token"
+                 role grant`, or the teams file for a `team:` role), or use another token"
             }
             Self::ClusterSecret => {
                 "The cluster secret authorizes only the cluster and backup commands. Use --username \

@@ -52,6 +52,14 @@ pub(super) async fn list_tokens_by(ctx: &CommandContext, user: &str) -> Result<S
         print_error(&format!("warning: the list omits {count} with an unknown creator"));
     }
     access.tokens.retain(|it| it.creator.as_deref() == Some(user));
+    if access.tokens.is_empty() {
+        let account = if access.users.iter().any(|it| it.name == user) {
+            "The user exists"
+        } else {
+            "No such user exists: check the spelling, unless the user was removed"
+        };
+        print_error(&format!("note: no token records the creator {user:?}. {account}"));
+    }
     Ok(if ctx.is_json {
         pretty_json(&access)
     } else {

@@ -4,11 +4,13 @@
 //! - [`mod@file`], [`validation`]: parse and check the file.
 //! - [`roles`]: derives the roles and accounts.
 //! - [`cluster`], [`plan`]: read the current records, and compare them with the derived ones.
+//! - [`notes`]: reports likely mistakes that are not errors.
 //! - [`execution`]: sends the changes.
 
 mod cluster;
 mod execution;
 mod file;
+mod notes;
 mod plan;
 mod roles;
 mod validation;
@@ -67,6 +69,9 @@ impl ApiCommand for ApplyTeamsArgs {
         cluster.check(&file, &derived, &mut errors);
         errors.ensure_none()?;
 
+        notes::print_mappings(&cluster, &derived);
+        notes::print_missing_reads(ctx, &file, &cluster, &errors).await;
+
         let accounts: Vec<_> = derived.keys().filter_map(|it| roles::account_of(it)).collect();
         let plan = TeamsPlan::new(&file, derived, &cluster);
         let lines: String = plan.steps.iter().map(|step| format!("{step}\n")).collect();
@@ -110,6 +115,18 @@ impl ApplyTeamsArgs {
             "the plan withdraws access, so nothing was changed; review it, and pass --yes"
         );
         revocation::ask_to_continue()
+    }
+}
+
+/// Warns after a manual change of a role that `access apply` owns. Such a name may predate the
+/// command, so the change is allowed.
+pub(super) fn warn_if_owned(role: &str) {
+    if role.starts_with(roles::ROLE_PREFIX) {
+        print_error(&format!(
+            "warning: `quorate access apply` owns the role {role:?}, and undoes this change unless \
+             the teams file agrees. Edit the file, or use a role whose name does not start with {}",
+            roles::ROLE_PREFIX
+        ));
     }
 }
 

@@ -25,6 +25,8 @@ pub(super) struct ClusterAccess {
     pub(super) roles: BTreeMap<String, BTreeSet<Permission>>,
     /// The roles that an OIDC or LDAP mapping grants.
     pub(super) mapped_roles: BTreeSet<String>,
+    /// The same roles, by issuer.
+    pub(super) mappings: BTreeMap<String, BTreeSet<String>>,
     /// The users who have a password or a token.
     pub(super) with_credential: BTreeSet<String>,
 }
@@ -51,7 +53,8 @@ impl ClusterAccess {
             namespaces: namespaces.collect(),
             users: list.users.into_iter().map(|it| (it.name.clone(), it)).collect(),
             roles: roles.collect(),
-            mapped_roles: list.issuers.into_iter().flat_map(|it| it.roles).collect(),
+            mapped_roles: list.issuers.iter().flat_map(|it| &it.roles).cloned().collect(),
+            mappings: list.issuers.into_iter().map(|it| (it.name, it.roles)).collect(),
             with_credential,
         })
     }

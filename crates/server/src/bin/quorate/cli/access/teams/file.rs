@@ -119,6 +119,11 @@ impl<'a> FileErrors<'a> {
         self.line_at(word.span().start)
     }
 
+    /// Returns `FILE:LINE`.
+    pub(super) fn position(&self, word: &Word) -> String {
+        format!("{}:{}", self.label, self.line(word))
+    }
+
     fn line_at(&self, offset: usize) -> usize {
         self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
     }

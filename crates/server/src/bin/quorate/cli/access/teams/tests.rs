@@ -48,7 +48,12 @@ fn invalid_application_is_rejected_with_its_line() {
         (r#"x = { services = ["DEFAULT_GROUP/ledger"] }"#, "already belongs"),
         (r#"x = { services = ["billing"] }"#, "already belongs"),
         (r#"x = { services = ["pay/x"] }"#, r#"belongs to team "pay""#),
-        (r#"x = { services = ["providers:a.Bill::"] }"#, "invalid service"),
+        (r#"x = { services = ["providers:a.Bill::"] }"#, "are Dubbo's"),
+        (r#"x = { services = ["DEFAULT_GROUP/consumers:a.Bill::"] }"#, "are Dubbo's"),
+        (r#"x = { services = ["pay@@x"] }"#, "GROUP/NAME"),
+        (r#"x = { services = ["a|b"] }"#, "cannot contain"),
+        (r#"x = { services = ["ledger "] }"#, "cannot contain"),
+        (r#"x = { services = ["a/"] }"#, "1 to 256 bytes"),
         (r#"x = { services = ["*"] }"#, "wildcards"),
         (r#"x = { services = ["*/x"] }"#, "wildcards"),
         (r#"x = { services = ["mcp-endpoints/x"] }"#, "MCP"),
@@ -79,6 +84,28 @@ fn harmless_overlaps_are_accepted() {
         applications.billing = { services = ["x", "pay"] }
         applications.pay = {}"#;
     assert_eq!(errors(lines), "");
+}
+
+#[test]
+fn service_with_punctuation_gets_an_exact_permission() {
+    for name in
+        ["orders:v1", "ledger:v1", "a/b:naming/c", "a@b#c,d=e", "providers", "providers-x:y"]
+    {
+        let lines = format!("groups = []\napplications.x.services = [\"DEFAULT_GROUP/{name}\"]");
+        assert_eq!(errors(&lines), "");
+        let text = format!("{HEAD}{lines}");
+        let file = FileErrors::new("f", &text).parse().unwrap();
+        let mut permissions = PermissionSet::default();
+        for it in &roles::derive(&file)["team:a:x:prod"].permissions {
+            permissions.grant(&it.resource, &it.action);
+        }
+        let kind = ResourceKind::Naming;
+        for other in [name, &format!("{name}2"), "ledger", "providers:a.Bill::"] {
+            let path =
+                ResourcePath { namespace: "prod", group: "DEFAULT_GROUP", kind, name: other };
+            assert_eq!(permissions.allows(Action::Write, path), other == name, "{name}: {other}");
+        }
+    }
 }
 
 #[test]

@@ -16,6 +16,11 @@ use super::roles::{CI, DUBBO_GROUPS};
 /// The length of a Dubbo metadata revision, which is an MD5. Dubbo uses it as a group.
 const REVISION_DIGITS: usize = 32;
 
+/// The characters of regular expressions. A permission that contains one grants nothing.
+const PATTERN_CHARACTERS: &str = "()[]{}+?^$|\\";
+/// The prefixes of Dubbo's services for an interface. The source is `NacosRegistry`.
+const DUBBO_CATEGORIES: [&str; 4] = ["providers:", "consumers:", "routers:", "configurators:"];
+
 /// Something that only one team can have.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ClaimKey {
@@ -99,7 +104,7 @@ impl<'a> FileCheck<'a, '_, '_> {
         for word in &section.services {
             let (group, service) = split_service(word);
             self.group(word, group);
-            self.exact_name(word, "service", service);
+            self.service(word, group, service);
             if group != DEFAULT_GROUP {
                 self.reject_foreign_group(team, word, group, "register a service in");
             }
@@ -155,6 +160,27 @@ impl<'a> FileCheck<'a, '_, '_> {
             return;
         };
         self.errors.add(word, format!("invalid {kind} {name:?}: {reason}"));
+    }
+
+    /// Checks that a permission can name exactly this service, and that it is not one of Dubbo's.
+    fn service(&mut self, word: &Word, group: &str, name: &str) {
+        let is_illegal =
+            |it: char| it.is_whitespace() || it.is_control() || PATTERN_CHARACTERS.contains(it);
+        let category = DUBBO_CATEGORIES.iter().find(|it| name.starts_with(**it));
+        let reason = if name.contains('*') {
+            "wildcards are not allowed; list each name".to_owned()
+        } else if name.contains(is_illegal) {
+            format!("it cannot contain whitespace or any of {PATTERN_CHARACTERS}")
+        } else if name.starts_with('@') || name.contains("@@") {
+            "it cannot start with @ or contain @@; write a group as GROUP/NAME".to_owned()
+        } else if !(1..=DataId::MAX_CHARS).contains(&name.len()) {
+            format!("it must be 1 to {} bytes long", DataId::MAX_CHARS)
+        } else if let Some(category) = category.filter(|_| group == DEFAULT_GROUP) {
+            format!("names that start with {category} are Dubbo's; use `interfaces` instead")
+        } else {
+            return;
+        };
+        self.errors.add(word, format!("invalid service {name:?}: {reason}"));
     }
 
     fn group(&mut self, word: &Word, group: &str) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use quorate::api::native_types::config::{ConfigView, MaskingInfo};
 use quorate::codec::form::encoded;
+use quorate::codec::shell;
 use quorate::domain::config::masking::rules::SecretRules;
 use quorate::domain::config::masking::view::SecretComparison;
 use quorate::domain::config::masking::{
@@ -18,8 +19,9 @@ use quorate_core::content::ContentType;
 
 use crate::cli::context::{CommandContext, masking_query};
 use crate::client::current_config::CurrentConfig;
+use crate::client::identity::Identity;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, error_status};
+use crate::client::response::{Received, ServerError, error_status};
 use crate::terminal::diff::render;
 use crate::terminal::output::print_error;
 
@@ -183,6 +185,29 @@ impl CommandContext {
         );
         Ok(render(&self.server.get_json(&path).await?, before.label, after.label))
     }
+}
+
+/// Adds `config view` to the error of a denied read, if that command would work.
+pub(in crate::cli::config) async fn suggest_view(
+    ctx: &CommandContext,
+    name: &ResourceName,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    let Some(mut denial) = ServerError::of(&error).filter(|it| it.status == 403).cloned() else {
+        return error;
+    };
+    // Check the letters first, because a denied view would be recorded as a second denial.
+    let identity = Identity::fetch(&ctx.server).await;
+    let has_masked_read = identity
+        .is_ok_and(|it| it.namespaces.get(&name.namespace).is_some_and(|it| it.contains('m')));
+    let query = format!("{}&version=current&{}", name.query("dataId"), masking_query(false));
+    let path = format!("/quorate/v1/configs/view?{query}");
+    if !has_masked_read || ctx.server.get_json::<ConfigView>(&path).await.is_err() {
+        return error;
+    }
+    let view = ctx.command(&format!("config view {}", shell::quote(&name.to_string())));
+    denial.message = format!("{}. To see it with its secrets masked, run `{view}`", denial.message);
+    denial.into()
 }
 
 /// Runs `config view`.

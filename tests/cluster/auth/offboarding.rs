@@ -82,6 +82,40 @@ async fn printed_commands_rotate_tokens_of_removed_user_without_outage() {
 }
 
 #[tokio::test]
+async fn printed_commands_end_credentials_of_an_administrator_at_once() {
+    let auth = AuthCluster::start(1).await;
+    let nacos = auth.token("nacos");
+    let server = format!("--server http://{}", auth.cluster.client(0).address());
+    let ada = generate(&auth, nacos, "user add ada --admin --generate").await;
+    let replaced = generate(&auth, &ada, "user add root --admin --generate").await;
+    let password = generate(&auth, &ada, "user password root --generate --overlap 1h").await;
+    let token = generate(&auth, &ada, "token add root").await;
+    admin_ok(&auth.cluster, &["role", "bind", "reader", "root"]).await;
+    let limited = generate(&auth, &ada, "token add root --role reader").await;
+    let minted = generate(&auth, &password, "token add nacos").await;
+
+    let warnings = run(nacos, &format!("user remove ada {server}")).await.stderr;
+    for credential in [&token, &replaced, &password] {
+        let [end, check] = commands(&warnings, credential)[..] else { panic!("{warnings}") };
+        assert_eq!(read_status(&auth, credential, "dev", "a").await, 200);
+        run(nacos, end).await;
+        assert_eq!(read_status(&auth, credential, "dev", "a").await, 403, "{end}");
+        assert!(run(nacos, check).await.stdout.contains(id(&minted)), "{check}");
+    }
+    // A token that is limited to a role cannot create tokens, so it is rotated without an outage.
+    assert!(commands(&warnings, &limited)[0].starts_with("token add"), "{warnings}");
+    let words = ["token", "add", "root", "--server", &server["--server ".len()..]];
+    let denied = quorate_with(&words, &[("QUORATE_TOKEN", &limited)], "").await;
+    assert!(denied.stderr.contains("permission denied"), "{denied:?}");
+
+    for (creator, expected) in [("adda", "No such user exists"), ("dev", "The user exists")] {
+        let note = run(nacos, &format!("token list --creator {creator} {server}")).await.stderr;
+        assert!(note.contains("no token records") && note.contains(expected), "{note}");
+    }
+    assert_eq!(run(nacos, &format!("token list --creator ada {server}")).await.stderr, "");
+}
+
+#[tokio::test]
 async fn removal_counts_tokens_with_unknown_creator() {
     let auth = AuthCluster::start(1).await;
     let cluster = &auth.cluster;

@@ -1,5 +1,6 @@
 //! Tests of `quorate access apply`.
 
+mod advice;
 mod changes;
 mod fixture;
 mod permissions;

@@ -33,6 +33,12 @@ async fn doctor_names_only_visible_groups_that_match_no_rule() {
     ] {
         publish(&admin, group, data_id, content).await;
     }
+    let recorded = include_str!("../../fixtures/dubbo/published.txt").lines();
+    for line in recorded.filter(|it| !it.starts_with('#')) {
+        let (name, content) = line.split_once(' ').unwrap();
+        let (group, data_id) = name.split_once('/').unwrap();
+        publish(&admin, group, data_id, content).await;
+    }
     let policy = |approvals: u32| {
         let rules = json!([{"group": "covered", "approvals": approvals, "freeze": true},
             {"group": "open"}, {"group": "partly", "dataId": "*.yaml"}]);

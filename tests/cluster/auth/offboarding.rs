@@ -104,7 +104,7 @@ async fn printed_commands_end_credentials_of_an_administrator_at_once() {
     }
     // A token that is limited to a role cannot create tokens, so it is rotated without an outage.
     assert!(commands(&warnings, &limited)[0].starts_with("token add"), "{warnings}");
-    let words = ["token", "add", "root", "--server", &server["--server ".len()..]];
+    let words: Vec<_> = "token add root".split(' ').chain(server.split(' ')).collect();
     let denied = quorate_with(&words, &[("QUORATE_TOKEN", &limited)], "").await;
     assert!(denied.stderr.contains("permission denied"), "{denied:?}");
 

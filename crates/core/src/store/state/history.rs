@@ -4,6 +4,7 @@ mod key_ids;
 pub(super) mod losses;
 mod selection;
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -135,6 +136,16 @@ impl HistoryIndex {
     ) -> impl DoubleEndedIterator<Item = &'a Arc<HistoryEntry>> + use<'a> {
         let ids = self.by_key.get(key).into_iter().flat_map(|ids| ids.iter().rev());
         ids.filter_map(|id| self.by_id.get(id))
+    }
+
+    /// See [`super::State::history_ids_after`].
+    pub(super) fn ids_after(
+        &self,
+        after: Option<GroupKey>,
+    ) -> impl Iterator<Item = (&GroupKey, impl DoubleEndedIterator<Item = u64>)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let range: (Bound<GroupKey>, Bound<GroupKey>) = (start, Bound::Unbounded);
+        self.by_key.range(range).map(|(key, ids)| (key, ids.iter()))
     }
 
     /// Iterates over the configs that exceed the limit passed to [`Self::track_version_limit`].

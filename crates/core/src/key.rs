@@ -239,6 +239,11 @@ impl GroupKey {
         Self(Arc::from(format!("{namespace}{SEPARATOR}{group}{SEPARATOR}")))
     }
 
+    /// Returns a range bound with any stored form, which does not have to be that of a valid key.
+    pub(crate) fn bound(text: &str) -> Self {
+        Self(Arc::from(text))
+    }
+
     /// Parses the stored form returned by [`GroupKey::as_str`].
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod diff;
 mod from_rows;
 mod guards;
 mod history;
+mod ranges;
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -30,15 +30,6 @@ impl State {
         self.history_index.for_key(key)
     }
 
-    /// Iterates over the configs that have history, including deleted ones, in key order after
-    /// `after`. Each comes with the IDs of its entries, oldest first.
-    pub fn history_ids_after(
-        &self,
-        after: Option<GroupKey>,
-    ) -> impl Iterator<Item = (&GroupKey, impl DoubleEndedIterator<Item = u64>)> {
-        self.history_index.ids_after(after)
-    }
-
     /// Iterates over all history entries, oldest first.
     pub fn all_history(&self) -> impl DoubleEndedIterator<Item = &Arc<HistoryEntry>> {
         self.history_index.all()

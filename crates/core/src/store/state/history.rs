@@ -4,7 +4,7 @@ mod key_ids;
 pub(super) mod losses;
 mod selection;
 
-use std::ops::Bound;
+use std::ops::Range;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -138,14 +138,9 @@ impl HistoryIndex {
         ids.filter_map(|id| self.by_id.get(id))
     }
 
-    /// See [`super::State::history_ids_after`].
-    pub(super) fn ids_after(
-        &self,
-        after: Option<GroupKey>,
-    ) -> impl Iterator<Item = (&GroupKey, impl DoubleEndedIterator<Item = u64>)> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let range: (Bound<GroupKey>, Bound<GroupKey>) = (start, Bound::Unbounded);
-        self.by_key.range(range).map(|(key, ids)| (key, ids.iter()))
+    /// Iterates over the IDs of the entries of the configs in a range.
+    pub(super) fn ids_in(&self, keys: Range<GroupKey>) -> impl Iterator<Item = u64> {
+        self.by_key.range(keys).flat_map(|(_, ids)| ids.iter())
     }
 
     /// Iterates over the configs that exceed the limit passed to [`Self::track_version_limit`].

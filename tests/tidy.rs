@@ -6,6 +6,8 @@
 
 #[path = "tidy/authorization.rs"]
 mod authorization;
+#[path = "tidy/benchmark_rows.rs"]
+mod benchmark_rows;
 #[path = "tidy/blocking_calls.rs"]
 mod blocking_calls;
 #[path = "tidy/cycles_and_type_names.rs"]

@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     /// Waits until Quorate serves gRPC clients, which can be later than its first write.
-    fn await_readiness(&self) -> anyhow::Result<()> {
+    pub(crate) fn await_readiness(&self) -> anyhow::Result<()> {
         if !matches!(self.kind, Kind::Quorate | Kind::Baseline) {
             return Ok(());
         }
@@ -290,7 +290,7 @@ impl Cluster {
         self.servers.get(index).context("no such node")
     }
 
-    fn pids(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
         self.servers.iter().map(Server::pid).chain(self.external_pid)
     }
 

@@ -1,7 +1,7 @@
 //! A minimal HTTP/1.1 client that uses little CPU, because it shares cores with the servers.
 //! Responses are parsed only for status and length.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
 use anyhow::{Context as _, bail};
@@ -193,14 +193,20 @@ fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
 
 /// One keep-alive connection, opened on first use and again after a failure.
 pub(crate) struct Connection {
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
+    source: Option<Ipv4Addr>,
     stream: Option<TcpStream>,
     buffer: Vec<u8>,
 }
 
 impl Connection {
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, stream: None, buffer: Vec::new() }
+        Self { address, source: None, stream: None, buffer: Vec::new() }
+    }
+
+    /// Sets the address from which the connection is opened.
+    pub(crate) fn with_source(self, source: Ipv4Addr) -> Self {
+        Self { source: Some(source), ..self }
     }
 
     /// Opens the connection now.
@@ -210,6 +216,9 @@ impl Connection {
         // there are only about 28,000 ephemeral ports per destination.
         socket.set_zero_linger()?;
         socket.set_nodelay(true)?;
+        if let Some(source) = self.source {
+            socket.bind((source, 0).into())?;
+        }
         self.stream = Some(socket.connect(self.address).await?);
         Ok(())
     }

@@ -16,6 +16,7 @@ mod control;
 mod echo;
 mod etcd;
 mod failover;
+mod features;
 mod fleet;
 mod get;
 mod grpc;
@@ -82,8 +83,11 @@ fn main() -> anyhow::Result<()> {
         process::pin_to_cpus(&load)?;
         options.servers_on = Some(servers);
     }
-    values::prepare();
     report::print_environment(&options, limit);
+    if scenario == Scenario::Features {
+        return features::run(&options);
+    }
+    values::prepare();
     if scenario == Scenario::Compare {
         return compare::run(&options, limit);
     }

@@ -48,7 +48,9 @@ pub(crate) enum Scenario {
     Reconnect,
     /// Memory and CPU of one node while a fleet starts, rests, is redeployed and disconnects.
     Fleet,
-    /// Every scenario except `compare`.
+    /// The cost of each command and console page, at the usual size and at ten times that size.
+    Features,
+    /// Every scenario except `compare` and `features`.
     All,
     /// Runs the echo baseline server. Used internally by the benchmark.
     #[value(hide = true)]
@@ -80,7 +82,7 @@ pub(crate) struct Options {
     /// Number of windows per system and workload. The median is printed.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// For `compare`, `fleet`, `grpc`, `naming`, `mcp-lookup` and `rights`: run only the workloads whose name contains this text,
+    /// For `compare`, `features`, `fleet`, `grpc`, `naming`, `mcp-lookup` and `rights`: run only the workloads whose name contains this text,
     /// such as "register, gRPC". "fan-out", "listeners", "reach" and "memory" select the additional
     /// tables.
     #[arg(long)]
@@ -175,6 +177,8 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) keep: bool,
     #[command(flatten)]
+    pub(crate) features: FeatureOptions,
+    #[command(flatten)]
     pub(crate) large_service: LargeServiceOptions,
     #[command(flatten)]
     pub(crate) fleet: FleetOptions,
@@ -202,6 +206,27 @@ pub(crate) struct LogBaselineOptions {
     pub(crate) log_http: Option<SocketAddr>,
     #[arg(long, hide = true)]
     pub(crate) log_leader: Option<SocketAddr>,
+}
+
+const FEATURE_TABLE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/bench/features/table.toml");
+
+/// Options of the `features` scenario.
+#[derive(Args)]
+#[command(next_help_heading = "features")]
+pub(crate) struct FeatureOptions {
+    /// File that describes the installation and the rows.
+    #[arg(long, value_name = "FILE", default_value = FEATURE_TABLE)]
+    pub(crate) table: PathBuf,
+    /// Shape of the installation, as named in the table.
+    #[arg(long, default_value = "usual")]
+    pub(crate) shape: String,
+    /// Seed of the configs' contents.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
+    /// Size of both installations, as a percentage of the table's quantities.
+    #[arg(long, default_value_t = 100)]
+    pub(crate) scale_percent: u32,
 }
 
 /// Options of the `large-service` scenario.

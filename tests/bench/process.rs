@@ -128,6 +128,20 @@ pub(crate) fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
     Ok(Duration::from_nanos(ticks * nanos_per_tick))
 }
 
+/// Returns the ID and the exact CPU time of each running thread of a process.
+pub(crate) fn thread_cpu_times(pid: u32) -> anyhow::Result<Vec<(u32, Duration)>> {
+    let mut times = Vec::new();
+    for entry in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let entry = entry?;
+        // The thread may have exited since it was listed.
+        let Ok(stat) = fs::read_to_string(entry.path().join("schedstat")) else { continue };
+        let nanos = stat.split(' ').next().context("malformed schedstat")?.parse()?;
+        times.push((entry.file_name().to_string_lossy().parse()?, Duration::from_nanos(nanos)));
+    }
+    ensure!(!times.is_empty(), "the kernel provides no schedstat");
+    Ok(times)
+}
+
 /// Returns the resident memory of a process, in bytes.
 pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
     Ok(memory(pid)?.resident_bytes)

@@ -39,6 +39,31 @@ pub(crate) fn value(stamp: u64, size: usize) -> String {
     value
 }
 
+/// Returns 2 to 4 KiB of well-formed YAML or properties.
+pub(crate) fn document(seed: u64, is_yaml: bool) -> String {
+    let words: Vec<_> = WORDS.split_whitespace().collect();
+    let mut random = SplitMix64(seed);
+    let size = 2048 + random.index(1800);
+    let mut text = String::new();
+    while text.len() < size {
+        // The numbers keep the keys distinct.
+        let section = format!("{}{}", random.pick(&words), text.len());
+        if is_yaml {
+            text += &format!("{section}:\n");
+        }
+        for number in 0..3 + random.below(6) {
+            let key = format!("{}{number}-{}", random.pick(&words), random.pick(&words));
+            let value = setting(random.below(10), &words, SplitMix64(random.next()));
+            text += &if is_yaml {
+                format!("  {key}: {value}\n")
+            } else {
+                format!("{section}.{key}={value}\n")
+            };
+        }
+    }
+    text
+}
+
 fn generate() -> String {
     let words: Vec<_> = WORDS.split_whitespace().collect();
     let mut text = String::with_capacity(TEXT_BYTES + 4096);

@@ -1,0 +1,145 @@
+//! Measures the cost of one row.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+
+use super::installation::{Installation, excerpt};
+use super::table::{ADMIN, Case};
+use crate::measure::{mebibytes, median};
+use crate::process;
+use crate::sampler::AnonymousPeak;
+
+/// A row is repeated this often, or until it has used its time, including set-up and undo.
+const MAX_REPEATS: usize = 5;
+const TIME_PER_ROW: Duration = Duration::from_secs(2);
+/// Time for followers and notifications to finish the work of a step.
+const SETTLE: Duration = Duration::from_millis(10);
+const IDLE_WINDOWS: usize = 7;
+const IDLE_WINDOW: Duration = Duration::from_secs(1);
+/// Above this CPU time, clock ticks are precise enough. They also count threads that have exited.
+const PRECISE_BELOW: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+pub(super) struct Cost {
+    /// CPU time of all nodes, without their idle load.
+    pub(super) server_ms: f64,
+    pub(super) cli_ms: f64,
+    pub(super) requests: f64,
+    /// Growth of the anonymous memory of the contacted node, at its peak.
+    pub(super) growth_mib: f64,
+}
+
+/// The CPU time that the nodes had used at one moment.
+struct CpuReading {
+    at: Instant,
+    in_ticks: Duration,
+    threads: BTreeMap<u32, Duration>,
+}
+
+impl CpuReading {
+    fn take(installation: &Installation) -> anyhow::Result<Self> {
+        let at = Instant::now();
+        let mut reading = Self { at, in_ticks: Duration::ZERO, threads: BTreeMap::new() };
+        for pid in installation.cluster.pids() {
+            reading.in_ticks += process::cpu_time(pid)?;
+            reading.threads.extend(process::thread_cpu_times(pid)?);
+        }
+        Ok(reading)
+    }
+
+    /// Returns the CPU time and the elapsed time since `earlier`, in seconds.
+    fn since(&self, earlier: &Self) -> (f64, f64) {
+        let mut cpu = self.in_ticks.saturating_sub(earlier.in_ticks);
+        if cpu < PRECISE_BELOW {
+            let before = |id: &u32| earlier.threads.get(id).copied().unwrap_or_default();
+            cpu = self.threads.iter().map(|(id, time)| time.saturating_sub(before(id))).sum();
+        }
+        (cpu.as_secs_f64(), self.at.duration_since(earlier.at).as_secs_f64())
+    }
+}
+
+pub(super) struct Meter {
+    pub(super) idle_cores: f64,
+    /// The number of requests that counting them adds.
+    own_requests: f64,
+}
+
+impl Meter {
+    pub(super) fn calibrate(installation: &Installation) -> anyhow::Result<Self> {
+        let mut cores = Vec::new();
+        for _ in 0..IDLE_WINDOWS {
+            let start = CpuReading::take(installation)?;
+            std::thread::sleep(IDLE_WINDOW);
+            let (cpu, elapsed) = CpuReading::take(installation)?.since(&start);
+            cores.push(cpu / elapsed);
+        }
+        let requests = count_requests(installation)?;
+        let own_requests = count_requests(installation)? - requests;
+        Ok(Self { idle_cores: median(cores.into_iter()), own_requests })
+    }
+
+    /// Returns the median CPU times, with the requests and the memory growth of the first run.
+    pub(super) fn measure(
+        &self,
+        installation: &mut Installation,
+        case: &Case<'_>,
+        incomplete: &[String],
+    ) -> anyhow::Result<Cost> {
+        let started = Instant::now();
+        let mut runs = Vec::new();
+        while runs.is_empty() || (runs.len() < MAX_REPEATS && started.elapsed() < TIME_PER_ROW) {
+            installation.begin_run();
+            installation.run(&case.row.before, ADMIN, 0).context("before")?;
+            let cost = self.run_once(installation, case, incomplete);
+            let undone = installation.run(&case.row.after, ADMIN, 0).context("after");
+            runs.push(cost?);
+            undone?;
+        }
+        Ok(Cost {
+            server_ms: median(runs.iter().map(|it| it.server_ms)),
+            cli_ms: median(runs.iter().map(|it| it.cli_ms)),
+            ..*runs.first().context("no run")?
+        })
+    }
+
+    fn run_once(
+        &self,
+        installation: &mut Installation,
+        case: &Case<'_>,
+        incomplete: &[String],
+    ) -> anyhow::Result<Cost> {
+        let pid = installation.cluster.first_pid().context("no node")?;
+        let requests = count_requests(installation)?;
+        let memory = process::memory(pid)?.anonymous_bytes;
+        let peak = AnonymousPeak::watch(pid);
+        std::thread::sleep(SETTLE);
+        let start = CpuReading::take(installation)?;
+        let output = installation.run(&case.row.run, case.user, case.row.exit)?;
+        std::thread::sleep(SETTLE);
+        let (cpu, elapsed) = CpuReading::take(installation)?.since(&start);
+        let growth_mib = mebibytes(peak.finish()?.saturating_sub(memory));
+
+        let text = output.stdout + &output.stderr;
+        let expected = &case.row.expect;
+        ensure!(text.contains(expected), "the output lacks {expected:?}: {}", excerpt(&text));
+        for mark in incomplete {
+            ensure!(!text.contains(mark), "the result is incomplete: {mark}");
+        }
+        Ok(Cost {
+            server_ms: (cpu - self.idle_cores * elapsed).max(0.0) * 1000.0,
+            cli_ms: output.cpu_seconds * 1000.0,
+            requests: count_requests(installation)? - requests - self.own_requests,
+            growth_mib,
+        })
+    }
+}
+
+/// Returns the number of HTTP requests that the contacted node has completed, except long polls.
+fn count_requests(installation: &Installation) -> anyhow::Result<f64> {
+    let metrics = installation.request("GET /metrics", ADMIN)?;
+    let lines = metrics.lines().filter(|line| line.starts_with("quorate_requests_total{"));
+    let counted = lines.filter(|line| !line.contains("\"Listen\""));
+    Ok(counted.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
+}

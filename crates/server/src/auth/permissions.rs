@@ -415,6 +415,15 @@ impl PermissionSet {
             .collect()
     }
 
+    /// Returns the names and patterns of the namespaces in which any action is granted.
+    pub(super) fn namespace_patterns(&self) -> Vec<&str> {
+        if self.is_admin {
+            return vec!["*"];
+        }
+        let patterns = self.others.iter().map(|(pattern, _)| &*pattern.namespace.text);
+        self.namespaces.keys().map(|name| &**name).chain(patterns).collect()
+    }
+
     /// Returns whether any permission applies to a namespace.
     pub(crate) fn has_any_in(&self, namespace: &str) -> bool {
         self.is_admin

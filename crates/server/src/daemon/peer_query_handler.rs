@@ -258,7 +258,7 @@ async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, Que
                 READERS.encode(&local_readers(node, usage, &keys?, limit))?
             }
             UsageQuery::LastUses(LastUsesParams { namespace }) => {
-                let held = server.held_configs();
+                let held = server.held_configs(namespace.as_deref());
                 LAST_USES.encode(&local_last_uses(node, usage, &held, namespace.as_deref()))?
             }
         })

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_core::command::{Command, ExpectedRevision, Transaction};
 use quorate_core::content::Md5;
-use quorate_core::key::{GroupKey, NamespaceId};
+use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::kv::Table;
 use quorate_core::store::State;
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::config::applied::{self, AppliedDigests, AppliedWrite};
 use super::operation::error::{OperationError, Subject};
+use super::operation::key_ranges::{ANY, KeyRanges};
 use super::operation::propose::compare_and_set;
 use super::operation::query_snapshot::QuerySnapshot;
 use super::rollout::record::PlannedOperation;
@@ -28,18 +29,20 @@ pub(crate) async fn is_enabled(node: &Node, deadline: Instant) -> bool {
 }
 
 /// Returns the first `limit` records after `after` in a namespace that the caller may read. A digest
-/// confirms a guess of the content, so masked read permission is not enough. Blocks.
+/// confirms a guess of the content, so masked read permission is not enough. Unless `keys` is empty,
+/// it returns only their records. Blocks.
 pub(crate) fn list(
     QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     namespace: &NamespaceId,
+    keys: &[GroupKey],
     after: Option<&GroupKey>,
     limit: usize,
 ) -> Vec<(GroupKey, AppliedDigests)> {
-    let prefix = GroupKey::namespace_start(namespace);
-    let after = after.map_or("", GroupKey::as_str);
-    let entries = state.kv_entries_with_prefix(Table::Applied, prefix.as_str());
-    let records = entries.skip_while(|(key, _)| &*key.name <= after).filter_map(|(key, entry)| {
+    let ranges = KeyRanges::new(caller, Some(namespace), [ANY, ANY]).only(keys);
+    let ranges = ranges.between(KeyBounds { after, before: None });
+    let entries = ranges.iter().flat_map(|range| state.kv_entries_in_range(Table::Applied, range));
+    let records = entries.filter_map(|(key, entry)| {
         let key = GroupKey::from_record(&key.name).ok()?;
         let value = caller.can(&key, Action::Read).then_some(&entry.value)?;
         Some((key, serde_json::from_slice(value).ok()?))

@@ -10,6 +10,7 @@ use quorate_raft::node::Node;
 use tokio::time::Instant;
 
 use super::operation::error::{OperationError, Subject};
+use super::operation::key_ranges::{ANY, KeyRanges};
 use super::operation::propose::propose;
 use super::operation::scan_cancellation::Cancellation;
 use crate::auth::{Action, Area, Caller};
@@ -33,16 +34,17 @@ impl ListedNamespace {
 
 /// Counts, by namespace, the configs that the caller may read.
 fn counts(state: &State, caller: &Caller, cancellation: &Cancellation) -> BTreeMap<String, usize> {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for (key, _) in
-        cancellation.until_canceled(state.configs()).filter(|(key, _)| caller.can_list_masked(key))
-    {
-        match counts.get_mut(key.namespace()) {
-            Some(count) => *count += 1,
-            None => drop(counts.insert(key.namespace().to_owned(), 1)),
+    let reads_all = caller.is_unrestricted() || caller.is_admin();
+    let count = |id: String| {
+        let namespace = NamespaceId::parse(&id).ok()?;
+        let configs = KeyRanges::new(caller, Some(&namespace), [ANY, ANY]).configs(state);
+        if reads_all {
+            return Some((id, configs.count()));
         }
-    }
-    counts
+        let configs = cancellation.until_canceled(configs);
+        Some((id, configs.filter(|(key, _)| caller.can_list_masked(key)).count()))
+    };
+    used(state).filter_map(count).collect()
 }
 
 /// Returns whether the caller has a permission in the namespace or in `cluster/namespaces`.
@@ -105,7 +107,7 @@ pub(crate) fn used(state: &State) -> impl Iterator<Item = String> {
     })
 }
 
-/// Counts, by namespace, the configs that the caller may read. Scans all configs.
+/// Counts, by namespace, the configs that the caller may read. Blocking.
 pub(crate) fn config_counts(
     node: &Node,
     caller: &Caller,
@@ -154,9 +156,7 @@ pub(crate) async fn edit(
 /// Returns whether a namespace has active gray releases, which can exist without a formal config.
 /// This is checked before a removal is proposed, because apply does not check it.
 fn has_gray_releases(state: &State, id: &NamespaceId) -> bool {
-    let mut in_namespace =
-        state.all_gray_releases().filter(|(key, _)| key.namespace() == id.as_str());
-    in_namespace.any(|(_, releases)| releases.iter().any(|gray| gray.is_active()))
+    state.gray_releases_in(id).any(|(_, releases)| releases.iter().any(|gray| gray.is_active()))
 }
 
 /// Removes a namespace record. Its configs remain readable.

@@ -5,7 +5,7 @@
 //! - [`rule_patterns`]: the checks that validation, masking and policy rules share.
 //! - [`propose`], [`kv`]: replicated writes, and conditional writes of KV records.
 //! - [`query_snapshot`], [`scan_cancellation`]: the state that one query reads, and the cancellation
-//!   of scans.
+//!   of scans. [`key_ranges`]: the keys that it visits.
 //! - [`paging`], [`page_timer`]: the pages of a list, and the time limit of a page that parses documents.
 //! - [`config_name`]: the name of a config in JSON.
 //! - [`peer_query`]: queries to other nodes.
@@ -15,6 +15,7 @@ pub mod config_kind;
 pub(crate) mod config_name;
 pub mod dubbo;
 pub(crate) mod error;
+pub(crate) mod key_ranges;
 pub(crate) mod kv;
 pub(crate) mod naming_error;
 pub(crate) mod page_timer;

@@ -16,6 +16,7 @@ use super::Server;
 use super::connection::{CloseReason, Connection};
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
+use crate::domain::clients::usage::readers::is_in_namespace;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,10 +30,11 @@ impl Server {
     }
 
     /// Returns the configs that the open connections have used.
-    pub(crate) fn held_configs(&self) -> HashSet<GroupKey> {
+    pub(crate) fn held_configs(&self, namespace: Option<&str>) -> HashSet<GroupKey> {
+        let is_selected = |key: &&GroupKey| namespace.is_none_or(|it| is_in_namespace(key, it));
         let mut all = HashSet::new();
         for connection in self.registered_connections() {
-            all.extend(connection.history.lock().configs.keys().cloned());
+            all.extend(connection.history.lock().configs.keys().filter(is_selected).cloned());
         }
         all
     }

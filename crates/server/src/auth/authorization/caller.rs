@@ -438,6 +438,11 @@ impl Caller {
         self.permissions().is_none_or(|it| it.allows_kind_in(action, kind, namespace))
     }
 
+    /// Returns the names and patterns of the namespaces in which the caller has a permission.
+    pub(crate) fn namespace_patterns(&self) -> Vec<&str> {
+        self.permissions().map_or_else(|| vec!["*"], PermissionSet::namespace_patterns)
+    }
+
     /// Returns the group and data ID patterns of the caller's configs in a namespace.
     pub(crate) fn config_patterns(&self, namespace: &str) -> Vec<[&str; 2]> {
         self.permissions().map_or_else(|| vec![["*", "*"]], |it| it.config_patterns(namespace))

@@ -39,12 +39,15 @@ mod tests {
     use crate::auth::permissions::PermissionSet;
     use crate::auth::session::Session;
 
-    fn caller(resource: &str, actions: &str, is_enforced: bool) -> Caller {
-        let mut permissions = PermissionSet::default();
-        permissions.grant(resource, actions);
-        let session = Arc::new(Session::permanent("user", permissions));
-        let origin = RequestOrigin::new(Ipv4Addr::LOCALHOST.into(), "");
-        Caller::new(session, origin, Arc::default(), is_enforced)
+    impl Caller {
+        /// Returns a user who has the actions on each of the space-separated resources.
+        pub(crate) fn granted(resources: &str, actions: &str, is_enforced: bool) -> Self {
+            let mut permissions = PermissionSet::default();
+            resources.split(' ').for_each(|resource| permissions.grant(resource, actions));
+            let session = Arc::new(Session::permanent("user", permissions));
+            let origin = RequestOrigin::new(Ipv4Addr::LOCALHOST.into(), "");
+            Self::new(session, origin, Arc::default(), is_enforced)
+        }
     }
 
     #[test]
@@ -62,7 +65,7 @@ mod tests {
             ("*:*:naming/*", [false; 4]),
             ("prod:*:*", [false; 4]),
         ] {
-            let caller = caller(resource, "r", true);
+            let caller = Caller::granted(resource, "r", true);
             let actual = scopes.map(|it| caller.reads_every_config(Action::Read, it.0, it.1));
             assert_eq!(actual, expected, "{resource}");
         }
@@ -70,7 +73,7 @@ mod tests {
 
     #[test]
     fn group_pattern_is_complete_only_within_a_granted_pattern() {
-        let caller = caller("dev:pay*:*", "r", true);
+        let caller = Caller::granted("dev:pay*:*", "r", true);
         let reads = |group| caller.reads_every_config(Action::Read, Some("dev"), Some(group));
         assert_eq!(["pay*", "pay-*-eu", "pa*", "*pay"].map(reads), [true, true, false, false]);
     }
@@ -80,10 +83,10 @@ mod tests {
         let reads = |caller: Caller| {
             [Action::Read, Action::MaskedRead].map(|it| caller.reads_every_config(it, None, None))
         };
-        assert_eq!(reads(caller("*", "m", true)), [false, true]);
-        assert_eq!(reads(caller("*", "r", true)), [true, true]);
-        assert_eq!(reads(caller("*", "wav", true)), [false, false]);
-        assert_eq!(reads(caller("dev:G:*", "w", false)), [true, true]);
+        assert_eq!(reads(Caller::granted("*", "m", true)), [false, true]);
+        assert_eq!(reads(Caller::granted("*", "r", true)), [true, true]);
+        assert_eq!(reads(Caller::granted("*", "wav", true)), [false, false]);
+        assert_eq!(reads(Caller::granted("dev:G:*", "w", false)), [true, true]);
         assert_eq!(reads(Caller::unrestricted()), [true, true]);
     }
 }

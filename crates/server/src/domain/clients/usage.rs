@@ -5,7 +5,7 @@
 //! - [`observation`]: the period that the records cover.
 //! - [`maintenance`]: the periodic update, and the file that survives a restart.
 //! - [`attribution`]: the services that a reader belongs to.
-//! - [`readers`]: the queries about configs.
+//! - [`readers`], [`unused`]: the queries about configs.
 
 pub mod attribution;
 pub(crate) mod maintenance;
@@ -13,6 +13,7 @@ pub mod observation;
 pub(crate) mod readers;
 mod record;
 mod table;
+pub(crate) mod unused;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,6 +27,7 @@ use quorate_raft::node::Node;
 use self::observation::Observation;
 pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource, ReadVersion};
 use self::table::UsageTable;
+use self::unused::LatestUnused;
 use crate::platform::clock;
 use crate::platform::recent_map::RecentMap;
 
@@ -42,6 +44,7 @@ pub(crate) struct Usage {
     pub(crate) services: UsageTable<ServiceKey>,
     /// The configs of which each address has last read a new version over HTTP, newest first.
     http_reads: Mutex<RecentMap<String, VecDeque<GroupKey>, MAX_HTTP_READERS>>,
+    latest_unused: LatestUnused,
     observation: Mutex<Observation>,
     /// Number of removed members that `observation` accounts for.
     removed_members: AtomicUsize,

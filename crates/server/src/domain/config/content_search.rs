@@ -14,6 +14,7 @@ use super::masking::{
     ConfigMasking, ContentVersion, DefaultMasking, NamespaceSecrets, RevealAuditor,
 };
 use crate::auth::{Action, Caller};
+use crate::domain::operation::key_ranges::{ANY, KeyRanges};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -134,7 +135,8 @@ pub(crate) fn find(
     let is_visible = |key: &GroupKey| {
         group.as_ref().is_none_or(|it| it == key.group()) && caller.can_list_masked(key)
     };
-    let mut all = state.configs_between(bounds, within.as_ref()).filter(|it| is_visible(it.0));
+    let ranges = KeyRanges::new(caller, within.as_ref(), [group.as_deref().unwrap_or(ANY), ANY]);
+    let mut all = ranges.between(bounds).configs(state).filter(|it| is_visible(it.0));
     let mut bytes = 0;
     let mut namespace = "";
     let mut secrets = NamespaceSecrets::None;

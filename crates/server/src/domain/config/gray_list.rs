@@ -7,6 +7,7 @@ use quorate_core::model::gray::GrayRelease;
 
 use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
+use crate::domain::operation::key_ranges::KeyRanges;
 use crate::domain::operation::paging::ListSlice;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -45,9 +46,10 @@ pub(crate) fn list(
     cancellation: &Cancellation,
 ) -> ListSlice<ActiveGray> {
     let GrayFilter { namespace, group, data_id, name, skip, limit } = filter;
-    let configs = cancellation.until_canceled(state.all_gray_releases()).filter(|(key, _)| {
-        namespace.as_ref().is_none_or(|namespace| namespace.as_str() == key.namespace())
-            && group.matches(key.group())
+    let ranges = KeyRanges::new(caller, namespace.as_ref(), [group.pattern(), data_id.pattern()]);
+    let all = ranges.iter().flat_map(|range| state.gray_releases_in_range(range));
+    let configs = cancellation.until_canceled(all).filter(|(key, _)| {
+        group.matches(key.group())
             && data_id.matches(key.data_id())
             && matches_name(name, key)
             && caller.can_list_masked(key)

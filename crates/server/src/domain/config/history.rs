@@ -9,6 +9,7 @@ use quorate_core::content::ContentType;
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
+use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 
 use super::masking::ContentDigest;
@@ -16,9 +17,16 @@ use super::search::{TextMatcher, matches_name};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::operation::config_kind::ConfigKind;
 use crate::domain::operation::error::OperationError;
+use crate::domain::operation::key_ranges::KeyRanges;
 use crate::domain::operation::paging::Page;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
+
+/// Maximum number of entries that a page takes from the index by key. Each page sorts all of them, so
+/// a query that covers more scans the history in order instead.
+const MAX_INDEXED_ENTRIES: usize = 4096;
+/// The size of the records after which a page ends. Each record holds a configuration's content.
+const MAX_PAGE_BYTES: usize = 32 << 20;
 
 /// Returns one page of a configuration's history, newest first.
 pub(crate) fn list(
@@ -95,62 +103,68 @@ impl RecordSummary {
 }
 
 /// Returns one page of history entries, newest first, and the next cursor. A page can have fewer
-/// than `limit` entries if the scan reaches its entry or byte limit.
+/// than `limit` entries if its records are large, but only the last page can be empty.
 pub(crate) fn scan_page(
     QuerySnapshot { state }: &QuerySnapshot,
     caller: &Caller,
     filter: &HistoryFilter,
     cancellation: &Cancellation,
 ) -> (Vec<LoadedEntry>, Option<u64>) {
-    /// Maximum entries scanned and bytes read per page. The bytes need a limit because each record
-    /// holds a configuration's content.
-    const MAX_SCAN_ENTRIES_AND_BYTES: (usize, usize) = (50_000, 32 << 20);
-    let HistoryFilter {
-        namespace,
-        group,
-        data_id,
-        name,
-        kinds,
-        is_removed,
-        revision,
-        before,
-        limit,
-    } = filter;
+    let HistoryFilter { namespace, group, data_id, name, kinds, is_removed, revision, .. } = filter;
     let has_kind = |kind| kinds.is_empty() || kinds.contains(&kind);
     let is_match = |entry: &HistoryEntry| {
-        namespace.as_ref().is_none_or(|it| it.as_str() == entry.key.namespace())
-            && group.matches(entry.key.group())
-            && data_id.matches(entry.key.data_id())
+        let parts @ [key_namespace, key_group, key_data_id] = entry.key.parts();
+        let may_have_kind = || {
+            let named = ConfigKind::by_name(parts);
+            // Only the content, which is on disk, tells an agent's document from an ordinary config.
+            has_kind(named) || named == ConfigKind::Agent
+        };
+        namespace.as_ref().is_none_or(|it| it.as_str() == key_namespace)
+            && group.matches(key_group)
+            && data_id.matches(key_data_id)
             && matches_name(name, &entry.key)
             && (!is_removed || is_last_removal(state, entry))
-            && revision.is_none_or(|revision| entry.revision.0 == revision)
             && caller.can_list_masked(&entry.key)
+            && may_have_kind()
     };
     let mut page = Vec::new();
     let mut bytes = 0;
-    let all = cancellation.until_canceled(state.history_before(before.unwrap_or(u64::MAX)));
-    // The scan runs newest first, so it can end at the first entry that is older than the requested
-    // revision.
-    let all = all.take_while(|entry| revision.is_none_or(|revision| entry.revision.0 >= revision));
-    let mut all = all.zip(1..).peekable();
-    while let Some((entry, scanned)) = all.next() {
+    let all = cancellation.until_canceled(candidates(state, caller, filter));
+    let all = all.take_while(|entry| revision.is_none_or(|revision| entry.revision.0 == revision));
+    let mut all = all.filter(|entry| is_match(entry));
+    while let Some(entry) = all.next() {
+        bytes += entry.bytes();
+        let summary = read(entry).ok().map(|record| RecordSummary::new(&record, caller));
         let named = ConfigKind::by_name(entry.key.parts());
-        // Only the content, which is on disk, tells an agent's document from an ordinary config.
-        if is_match(entry) && (has_kind(named) || named == ConfigKind::Agent) {
-            bytes += entry.bytes();
-            let summary = read(entry).ok().map(|record| RecordSummary::new(&record, caller));
-            if has_kind(summary.as_ref().map_or(named, |summary| summary.kind)) {
-                page.push((Arc::clone(entry), summary));
-            }
+        if has_kind(summary.as_ref().map_or(named, |summary| summary.kind)) {
+            page.push((Arc::clone(entry), summary));
         }
-        if page.len() >= *limit
-            || scanned >= MAX_SCAN_ENTRIES_AND_BYTES.0
-            || bytes >= MAX_SCAN_ENTRIES_AND_BYTES.1
-        {
-            return (page, all.peek().map(|_| entry.id));
+        if page.len() >= filter.limit || bytes >= MAX_PAGE_BYTES && !page.is_empty() {
+            return (page, all.next().map(|_| entry.id));
         }
     }
     (page, None)
+}
+
+/// Iterates over the entries that may match, newest first. It skips those before the cursor, and
+/// those that are newer than the requested revision.
+fn candidates<'a>(
+    state: &'a State,
+    caller: &Caller,
+    filter: &HistoryFilter,
+) -> Box<dyn Iterator<Item = &'a Arc<HistoryEntry>> + 'a> {
+    let HistoryFilter { namespace, group, data_id, revision, before, .. } = filter;
+    let newer = revision.and_then(|revision| state.history_after(Revision(revision)).next());
+    let end = before.unwrap_or(u64::MAX).min(newer.map_or(u64::MAX, |entry| entry.id));
+    let ranges = KeyRanges::new(caller, namespace.as_ref(), [group.pattern(), data_id.pattern()]);
+    let ids = ranges.iter().flat_map(|range| state.history_ids_in_range(range));
+    let mut ids: Vec<_> = ids.take(MAX_INDEXED_ENTRIES + 1).collect();
+    if ids.len() > MAX_INDEXED_ENTRIES {
+        return Box::new(state.history_before(end));
+    }
+    ids.retain(|id| *id < end);
+    ids.sort_unstable();
+    Box::new(ids.into_iter().rev().filter_map(move |id| state.history(id)))
 }
 
 /// Returns true if the entry is the deletion of a configuration that has not been published since.

@@ -1,22 +1,23 @@
 //! Lists configs with filtering, sorting and cursor pagination. The functions block.
 //!
 //! A request that sorts by key (namespace, group, data ID) and has a cursor stops as soon as its
-//! page is full. Any other request scans all matches.
+//! page is full. Any other request scans all keys in its ranges ([`KeyRanges`]).
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use quorate_core::content::ContentType;
-use quorate_core::key::{GroupKey, KeyBounds, NamespaceId};
+use quorate_core::key::{GroupKey, KeyBounds};
 use quorate_core::model::config::{ConfigEntry, StoredMetadata};
 use quorate_core::store::State;
 use quorate_core::time::{LogTime, Revision};
 
 use super::masking::ContentDigest;
-use super::search::{ConfigFilter, NamespaceScope, matches_name};
+use super::search::{ConfigFilter, matches_name};
 use crate::auth::Caller;
-use crate::domain::clients::usage::readers::UnusedFilter;
+use crate::domain::clients::usage::unused::UnusedFilter;
 use crate::domain::operation::config_kind::ConfigKind;
+use crate::domain::operation::key_ranges::KeyRanges;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
@@ -57,6 +58,8 @@ pub(crate) struct CatalogFilter {
     pub(crate) name: String,
     /// The kinds to list. Empty means all.
     pub(crate) kinds: Vec<ConfigKind>,
+    /// The configs to list. Empty means all.
+    pub(crate) keys: Vec<GroupKey>,
     pub(crate) unused: Option<Arc<UnusedFilter>>,
     pub(crate) sort: Sort,
     pub(crate) is_descending: bool,
@@ -97,13 +100,6 @@ pub(crate) struct CatalogPage {
 type StoredConfig<'a> = (&'a GroupKey, &'a ConfigEntry);
 
 impl CatalogFilter {
-    fn within(&self) -> Option<&NamespaceId> {
-        match &self.filter.scope {
-            NamespaceScope::One(namespace) => Some(namespace),
-            NamespaceScope::Matching(_) => None,
-        }
-    }
-
     fn matches(&self, (key, entry): StoredConfig<'_>) -> bool {
         matches_name(&self.name, key)
             && self.filter.matches(key, entry)
@@ -138,10 +134,11 @@ pub(crate) fn list_page(
             && caller.can_list_masked(configs.0)
             && query.unused.as_ref().is_none_or(|it| it.matches(caller, configs.0, configs.1))
     };
+    let ranges = query.filter.ranges(caller).only(&query.keys);
     let (mut configs, total) = if query.sort == Sort::Name {
-        by_name(state, query, matches, cancellation)
+        by_name(state, ranges, query, matches, cancellation)
     } else {
-        by_value(state, query, matches, cancellation)
+        by_value(state, ranges, query, matches, cancellation)
     };
     let has_more = configs.len() > query.limit;
     configs.truncate(query.limit);
@@ -171,6 +168,7 @@ type Rows<'a> = (Vec<StoredConfig<'a>>, Option<usize>);
 
 fn by_name<'a>(
     state: &'a State,
+    ranges: KeyRanges,
     query: &CatalogFilter,
     matches: impl Fn(&StoredConfig<'a>) -> bool,
     cancellation: &Cancellation,
@@ -181,7 +179,7 @@ fn by_name<'a>(
     } else {
         KeyBounds { after, before: None }
     };
-    let all = state.configs_between(between, query.within());
+    let all = ranges.between(between).configs(state);
     let all: Box<dyn Iterator<Item = StoredConfig<'a>>> =
         if query.is_descending { Box::new(all.rev()) } else { Box::new(all) };
     let all = cancellation.until_canceled(all).filter(matches);
@@ -201,6 +199,7 @@ fn by_name<'a>(
 
 fn by_value<'a>(
     state: &'a State,
+    ranges: KeyRanges,
     query: &CatalogFilter,
     matches: impl Fn(&StoredConfig<'a>) -> bool,
     cancellation: &Cancellation,
@@ -211,8 +210,7 @@ fn by_value<'a>(
             query.compare((value, key), (&after.value, &after.key)) == Ordering::Greater
         })
     };
-    let all = state.configs_between(KeyBounds::default(), query.within());
-    let all = cancellation.until_canceled(all).filter(matches);
+    let all = cancellation.until_canceled(ranges.configs(state)).filter(matches);
     let valued = all.map(|configs| (query.value(configs), configs));
     let mut valued: Vec<_> =
         valued.filter(|(value, configs)| is_after_cursor(value, configs.0)).collect();
@@ -236,9 +234,10 @@ mod tests {
         Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
     };
     use quorate_core::content::{ContentType, Md5};
+    use quorate_core::key::NamespaceId;
     use quorate_core::time::{Revision, Timestamp};
 
-    use super::super::search::TextMatcher;
+    use super::super::search::{NamespaceScope, TextMatcher};
     use super::*;
     use crate::domain::operation::scan_cancellation::CancelGuard;
 
@@ -309,6 +308,7 @@ mod tests {
                 filter,
                 name,
                 kinds: Vec::new(),
+                keys: Vec::new(),
                 unused: None,
                 sort,
                 is_descending,

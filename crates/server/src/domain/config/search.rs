@@ -11,6 +11,7 @@ use quorate_raft::node::Node;
 use crate::auth::Caller;
 use crate::codec::glob::matches;
 use crate::codec::name_filter;
+use crate::domain::operation::key_ranges::{ANY, KeyRanges};
 use crate::domain::operation::paging::Page;
 use crate::domain::operation::scan_cancellation::Cancellation;
 
@@ -37,6 +38,14 @@ impl TextMatcher {
         if text.trim().is_empty() { Self::Any } else { Self::Like(text.to_owned()) }
     }
 
+    /// Returns a glob that matches at least the same strings.
+    pub(super) fn pattern(&self) -> &str {
+        match self {
+            Self::Any => ANY,
+            Self::Exact(text) | Self::Like(text) => text,
+        }
+    }
+
     pub(crate) fn matches(&self, text: &str) -> bool {
         match self {
             Self::Any => true,
@@ -48,7 +57,9 @@ impl TextMatcher {
 
 /// Returns whether the data ID or the group matches a lowercase [`name_filter`].
 pub(super) fn matches_name(filter: &str, key: &GroupKey) -> bool {
-    name_filter::matches(filter, key.data_id()) || name_filter::matches(filter, key.group())
+    filter.is_empty()
+        || name_filter::matches(filter, key.data_id())
+        || name_filter::matches(filter, key.group())
 }
 
 /// The namespaces to search.
@@ -75,9 +86,23 @@ pub(crate) struct ConfigFilter {
 }
 
 impl ConfigFilter {
+    /// Returns the keys that a search for this caller has to visit.
+    pub(super) fn ranges(&self, caller: &Caller) -> KeyRanges {
+        let namespace = match &self.scope {
+            NamespaceScope::One(namespace) => Some(namespace),
+            NamespaceScope::Matching(_) => None,
+        };
+        KeyRanges::new(caller, namespace, [self.group.pattern(), self.data_id.pattern()])
+    }
+
+    /// Returns whether a config in [`Self::ranges`] matches.
     pub(super) fn matches(&self, key: &GroupKey, entry: &ConfigEntry) -> bool {
-        let Self { scope: _, data_id, group, app, content, tags, types } = self;
-        if !data_id.matches(key.data_id()) || !group.matches(key.group()) {
+        let Self { scope, data_id, group, app, content, tags, types } = self;
+        let [key_namespace, key_group, key_data_id] = key.parts();
+        if matches!(scope, NamespaceScope::Matching(pattern) if !pattern.matches(key_namespace))
+            || !data_id.matches(key_data_id)
+            || !group.matches(key_group)
+        {
             return false;
         }
         if !types.is_empty() && !types.iter().any(|kind| kind == entry.content_type().as_str()) {
@@ -121,22 +146,12 @@ pub(crate) fn search(
     let state = node.store().snapshot();
     let mut page = Page { total: 0, number, size, items: Vec::new() };
     let first = number.saturating_sub(1).saturating_mul(size);
-    let mut visit = |(key, entry): (&GroupKey, &ConfigEntry)| {
+    for (key, entry) in cancellation.until_canceled(filter.ranges(caller).configs(&state)) {
         if filter.matches(key, entry) && caller.can_list(key) {
             if page.total >= first && page.items.len() < size {
                 page.items.push((key.clone(), entry.clone()));
             }
             page.total += 1;
-        }
-    };
-    match &filter.scope {
-        NamespaceScope::One(namespace) => {
-            cancellation.until_canceled(state.configs_in(namespace)).for_each(visit);
-        }
-        NamespaceScope::Matching(pattern) => {
-            let is_within = |key: &GroupKey| pattern.matches(key.namespace());
-            let all = cancellation.until_canceled(state.configs());
-            all.filter(|(key, _)| is_within(key)).for_each(&mut visit);
         }
     }
     page
@@ -187,10 +202,9 @@ pub(crate) fn by_ids(
     cancellation: &Cancellation,
 ) -> Vec<SearchHit> {
     let state = node.store().snapshot();
-    let is_within = |key: &GroupKey| within.is_none_or(|it| it.as_str() == key.namespace());
-    let is_selected = |key: &GroupKey| is_within(key) && ids.contains(&config_id(key));
-    let all = cancellation.until_canceled(state.configs());
-    let requested = all.filter(|(key, _)| is_selected(key) && caller.can_list(*key));
+    let all =
+        cancellation.until_canceled(KeyRanges::new(caller, within, [ANY, ANY]).configs(&state));
+    let requested = all.filter(|(key, _)| ids.contains(&config_id(key)) && caller.can_list(*key));
     requested.map(|(key, entry)| (key.clone(), entry.clone())).collect()
 }
 

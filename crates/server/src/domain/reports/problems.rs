@@ -73,9 +73,10 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     }
     let state = node.store().snapshot();
     let owned_viewer = viewer.clone();
+    let namespace = query.namespace.map(str::to_owned);
     let check_rollouts = move || {
         let mut problems = rollouts::check(&state, &owned_viewer, clock::unix_ms());
-        problems.extend(policies::check(&state, &owned_viewer));
+        problems.extend(policies::check(&state, &owned_viewer, namespace.as_deref()));
         problems
     };
     let (services, findings, rollouts) = tokio::join!(

@@ -23,6 +23,7 @@ use crate::domain::config::masking::versions::{self, VersionSelector};
 use crate::domain::config::masking::write_check::is_client_encrypted;
 use crate::domain::config::masking::{ContentVersion, RevealAuditor};
 use crate::domain::operation::config_kind::ConfigKind;
+use crate::domain::operation::key_ranges::{ANY, KeyRanges};
 use crate::domain::operation::page_timer::PageTimer;
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -99,7 +100,9 @@ impl ValueReplacement {
             Some(PlanCursor::Config(key)) => Some(KeyBounds { after: Some(key), before: None }),
             Some(PlanCursor::Gray(..) | PlanCursor::Rollout(..)) => None,
         };
-        let all = bounds.map(|it| state.configs_between(it, Some(&self.namespace)));
+        let patterns = [self.group.as_deref().unwrap_or(ANY), ANY];
+        let ranges = KeyRanges::new(caller, Some(&self.namespace), patterns);
+        let all = bounds.map(|it| ranges.between(it).configs(state));
         let selected = all.into_iter().flatten().filter(|it| self.selects(caller, it.0));
         selected.map(|(key, entry)| PlanDocument::Config(key, entry))
     }

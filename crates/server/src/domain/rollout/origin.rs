@@ -27,9 +27,18 @@ impl RolloutOrigins {
             .into_iter()
             .flat_map(|phase| phase.entries(state))
             .map(|(_, record)| record);
+        let has_created = |record: &[u8]| {
+            let mut found = created_early.find_iter(record);
+            found.any(|at| {
+                let value = record.get(at + created_early.needle().len()..).unwrap_or_default();
+                let number = serde_json::Deserializer::from_slice(value).into_iter::<u64>().next();
+                number
+                    .is_some_and(|number| number.is_ok_and(|it| revisions.contains(&Revision(it))))
+            })
+        };
         let candidates = records.filter(|record| {
             revisions.contains(&record.create_revision)
-                || record.create_revision > *oldest && created_early.find(&record.value).is_some()
+                || record.create_revision > *oldest && has_created(&record.value)
         });
         Self(candidates.filter_map(|record| StoredRollout::decode(record)).collect())
     }

@@ -30,11 +30,11 @@ use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request}
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::EarlyResponse;
 use crate::api::native_types::config::{ConfigList, ConfigSummary, UnusedBasis, UnusedEvidence};
-use crate::api::state::App;
 use crate::audit::AuditEvent;
 use crate::auth::Action;
 use crate::codec::time::duration_ms;
-use crate::domain::clients::usage::readers::UnusedFilter;
+use crate::domain::clients::usage::readers::{self, UnusedListing};
+use crate::domain::clients::usage::unused::UnusedFilter;
 use crate::domain::config::list::{
     self, CatalogCursor, CatalogFilter, CatalogRow, Sort, SortValue,
 };
@@ -47,7 +47,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ConfigList
     let parameters = &request.parameters()?;
     let mut query = read(parameters)?;
     let is_first_page = query.after.is_none();
-    let unused = unused_filter(&request.app, parameters).await?;
+    let unused = unused_filter(&request, parameters, &query).await?;
     query.unused.clone_from(&unused);
     let page = request
         .scan(move |_, cancellation| list::list_page(&state, &caller, &query, cancellation))
@@ -76,15 +76,23 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<ConfigList
 }
 
 async fn unused_filter(
-    app: &App,
+    request: &NativeRequest,
     parameters: &QueryParameters<'_>,
+    query: &CatalogFilter,
 ) -> NativeResult<Option<Arc<UnusedFilter>>> {
     let Some(period) = parameters.text("unused")? else { return Ok(None) };
     let period_ms = duration_ms(&period).filter(|ms| *ms > 0);
     let period_ms =
         period_ms.ok_or_else(|| bad_request("unused must be a period such as 30d or 12h"))?;
     let namespace = parameters.namespace()?;
-    Ok(Some(Arc::new(UnusedFilter::collect(&app.node, namespace.as_ref(), period_ms).await)))
+    let app = &request.app;
+    let list = UnusedListing {
+        viewer: request.caller(),
+        namespace: namespace.as_ref(),
+        period_ms,
+        is_first_page: query.after.is_none(),
+    };
+    Ok(Some(readers::unused(&app.node, &app.usage, list).await))
 }
 
 fn read(parameters: &QueryParameters<'_>) -> NativeResult<CatalogFilter> {
@@ -92,6 +100,7 @@ fn read(parameters: &QueryParameters<'_>) -> NativeResult<CatalogFilter> {
         Ok::<_, EarlyResponse>(TextMatcher::like(&parameters.text(name)?.unwrap_or_default()))
     };
     let within = parameters.namespace()?;
+    let keys = parameters.configs_in(within.as_ref())?;
     let filter = ConfigFilter {
         scope: within.map_or(NamespaceScope::Matching(TextMatcher::Any), NamespaceScope::One),
         data_id: like("dataId")?,
@@ -117,6 +126,7 @@ fn read(parameters: &QueryParameters<'_>) -> NativeResult<CatalogFilter> {
         filter,
         name: parameters.name_filter()?,
         kinds: parameters.kinds()?,
+        keys,
         unused: None,
         sort,
         is_descending,
@@ -205,7 +215,7 @@ pub(crate) mod docs {
             .param(Param::text(
                 "unused",
                 "Lists only configs without a client read or listener in this period, such as \
-                 30d",
+                 30d. The pages after the first can use records that are up to 10 seconds old.",
             ))
             .param(
                 Param::choice(
@@ -226,6 +236,7 @@ pub(crate) mod docs {
                 "If true, the audit log records that the caller exports the listed configs",
             ))
             .params(Param::page())
+            .param(Param::config_names())
             .response(200, "One page of configs")
     }
 }

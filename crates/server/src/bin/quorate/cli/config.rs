@@ -1,9 +1,9 @@
-//! `quorate config`. This file reads, lists, deletes and watches configurations.
+//! `quorate config`. This file reads, deletes and watches configurations.
 //!
 //! - [`args`]: the subcommands and their arguments.
 //! - [`publishing`], [`keys`], [`gray`], [`promote`]: publish content, single keys, gray releases and
 //!   the keys of another configuration.
-//! - [`search`], [`replace`]: find a text or a key, and change a value everywhere.
+//! - [`list`], [`search`], [`replace`]: find a name, a text or a key, and change a value everywhere.
 //! - [`history`], [`rollback`], [`restore`]: show and return to earlier versions.
 //! - [`transfer`]: `quorate apply`, `config import` and `config export`.
 //! - [`diff`], [`omissions`], [`name_clashes`], [`secret_files`]: the diffs and checks that these commands
@@ -14,6 +14,7 @@ pub(super) mod diff;
 pub(super) mod gray;
 mod history;
 mod keys;
+mod list;
 mod name_clashes;
 pub(super) mod omissions;
 mod promote;
@@ -26,19 +27,18 @@ mod secret_files;
 pub(crate) mod transfer;
 
 use anyhow::{Result, bail, ensure};
-use quorate::api::native_types::config::{ChangesResult, ConfigSummary};
+use quorate::api::native_types::config::ChangesResult;
 use quorate::codec::date::iso8601;
 use serde_json::json;
 
-use self::args::{ConfigCommand, ConfigListArgs, content_type};
+use self::args::ConfigCommand;
 use self::diff::masked_diff;
 use self::publishing::PublishMode;
 use self::publishing::edit::EditFlags;
 use super::applications::clients::config_not_found;
 use super::applications::{known_clients, usage};
-use super::args::data::{NoteFlag, parameter};
+use super::args::data::NoteFlag;
 use super::context::api_command::ApiCommand;
-use super::context::paging::RowList;
 use super::context::{CommandContext, seen_namespaces};
 use super::safe_changes::open_rollouts::OpenRollouts;
 use super::safe_changes::rollout::args::RolloutFlags;
@@ -50,7 +50,7 @@ use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, Received, ServerError, error_status};
 use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
-use crate::terminal::output::{plain_text, row, table, truncation_note};
+use crate::terminal::output::plain_text;
 use crate::terminal::text_file;
 
 impl CommandContext {
@@ -117,7 +117,7 @@ impl ApiCommand for ConfigCommand {
 
     async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let text = match self {
-            Self::List(args) => list(ctx, args).await?,
+            Self::List(args) => list::list(ctx, args).await?,
             Self::Get { config, revision, key } => {
                 let name = config.resolve(ctx)?;
                 match get(ctx, &name, revision, key).await {
@@ -225,36 +225,6 @@ async fn get(
         Some(key) => keys::get(ctx, name, &ctx.fetch_current(name).await?, &content, &key),
         None => Ok(ctx.format_result(&json!({"revision": revision, "content": content}), content)),
     }
-}
-
-async fn list(ctx: &CommandContext, args: ConfigListArgs) -> Result<String> {
-    let types = args.types.map(|it| it.split(',').map(content_type).collect::<Vec<_>>().join(","));
-    let query = [
-        ctx.namespace_query(),
-        parameter("name", args.text),
-        parameter("group", ctx.group_flag.clone()),
-        parameter("sort", args.sort),
-        parameter("type", types),
-    ];
-    let path = format!("/quorate/v1/configs?{}", query.concat());
-    let limit = args.limit.rows;
-    if let Some(period) = &args.unused {
-        return usage::unused(ctx, &path, period, args.force, limit).await;
-    }
-    let RowList { rows, is_truncated } = ctx.rows::<ConfigSummary>(&path, limit).await?;
-    Ok(ctx.format_rows(&rows, |rows| {
-        let mut lines = vec![row(["NAME", "TYPE", "BYTES", "CHANGED", "BY"])];
-        lines.extend(rows.iter().map(|it| {
-            row([
-                &ResourceName::from(&it.name).to_string(),
-                &it.r#type,
-                &it.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string()),
-                &iso8601(it.time),
-                &it.user,
-            ])
-        }));
-        format!("{}{}", table(&lines), truncation_note(is_truncated))
-    }))
 }
 
 async fn delete(

@@ -122,7 +122,8 @@ async fn report_contents(ctx: &CommandContext, id: &str) -> Result<()> {
             counts.join(", ")
         ));
     }
-    omissions::warn(&ctx.staged_omissions("is not deleted", |name| name.namespace == id).await?);
+    let staged = ctx.staged_omissions("is not deleted", Some(id), |name| name.namespace == id);
+    omissions::warn(&staged.await?);
     Ok(())
 }
 

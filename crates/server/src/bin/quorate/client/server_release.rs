@@ -49,6 +49,7 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::parameter("POST", "/quorate/v1/changes/rollback", "reveal"),
     ApiFeature::parameter("POST", "/quorate/v1/changes/rollback", "mask"),
     ApiFeature::operation("POST", "/quorate/v1/freezes/end"),
+    ApiFeature::parameter("GET", "/quorate/v1/configs", "configs"),
     CURRENT_MARKER,
     ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),
     ApiFeature::operation("POST", "/quorate/v1/import"),

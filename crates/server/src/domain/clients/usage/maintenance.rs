@@ -116,6 +116,7 @@ impl UsageFile {
             let work = blocking::run(move || file.save(SaveState::Saved)).await;
             let interval = pause.max(work * INTERVAL_FACTOR);
             tokio::time::sleep(interval.clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
+            self.usage.latest_unused.expire();
             let since_ms = clock::unix_ms().saturating_sub(STARTUP_MS);
             pause = attribution::update(&self.node, &self.usage, since_ms).await;
         }

@@ -1,15 +1,17 @@
 //! Reports who reads a config, and which configs no client has used, across all nodes.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
 
 use quorate_core::key::{GroupKey, NamespaceId};
-use quorate_core::model::config::ConfigEntry;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::attribution::NamedReader;
 use super::observation::Observation;
 use super::record::UsageRecord;
+use super::unused::{UnusedFilter, UnusedScope};
 use super::{QUERY_TIMEOUT, Usage};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::operation::config_kind::ConfigKind;
@@ -122,59 +124,58 @@ pub(crate) fn local_last_uses(
 ) -> NodeLastUses {
     usage.refresh_listeners(node);
     let configs = usage.configs.select(|key, record| {
-        let is_selected = namespace.is_none_or(|namespace| namespace == key.namespace());
-        let used_ms = if held.contains(key) { u64::MAX } else { record.used_ms() };
-        is_selected.then(|| (key.as_str().to_owned(), used_ms))
+        let used_ms = || if held.contains(key) { u64::MAX } else { record.used_ms() };
+        let is_selected = namespace.is_none_or(|namespace| is_in_namespace(key, namespace));
+        is_selected.then(|| (key.as_str().to_owned(), used_ms()))
     });
     NodeLastUses { configs: configs.collect(), observation: usage.observation(node) }
 }
 
-/// Selects the configs without a recorded read or listener in a period that ends now.
-#[derive(Debug)]
-pub(crate) struct UnusedFilter {
-    since_ms: u64,
-    last_uses: HashMap<String, u64>,
-    pub(crate) observation: Observation,
+/// Compares the start of a key first, because splitting every key takes most of a scan's time.
+pub(crate) fn is_in_namespace(key: &GroupKey, namespace: &str) -> bool {
+    key.as_str().starts_with(namespace) && key.namespace() == namespace
 }
 
-impl UnusedFilter {
-    pub(crate) async fn collect(
-        node: &Node,
-        namespace: Option<&NamespaceId>,
-        period_ms: u64,
-    ) -> Self {
-        let since_ms = clock::unix_ms().saturating_sub(period_ms);
-        let params = LastUsesParams { namespace: namespace.map(|id| id.as_str().to_owned()) };
-        let PeerResponses { responses: nodes, silent_nodes } =
-            LAST_USES.query_all(node, params).await;
-        let mut observation =
-            Observation::common(nodes.iter().map(|node| &node.observation), silent_nodes);
-        observation.gaps.retain(|gap| gap.to > since_ms);
-        let mut last_uses = HashMap::new();
-        for (key, used_ms) in nodes.into_iter().flat_map(|node| node.configs) {
-            let latest = last_uses.entry(key).or_insert(used_ms);
-            *latest = used_ms.max(*latest);
-        }
-        Self { since_ms, last_uses, observation }
-    }
+/// The request for one page of the unused configs.
+#[derive(Clone, Copy)]
+pub(crate) struct UnusedListing<'a> {
+    pub(crate) viewer: &'a Caller,
+    pub(crate) namespace: Option<&'a NamespaceId>,
+    pub(crate) period_ms: u64,
+    pub(crate) is_first_page: bool,
+}
 
-    /// Returns whether the records cover the whole period.
-    pub(crate) fn is_conclusive(&self) -> bool {
-        self.observation.covers(self.since_ms)
+/// Returns the filter for a page. A first page always collects the records of all nodes.
+pub(crate) async fn unused(
+    node: &Node,
+    usage: &Usage,
+    list: UnusedListing<'_>,
+) -> Arc<UnusedFilter> {
+    let namespace = match (list.namespace, list.viewer.namespace_patterns().as_slice()) {
+        (Some(id), _) => Some(id.as_str().to_owned()),
+        (None, &[only]) if !only.contains('*') => Some(only.to_owned()),
+        (None, _) => None,
+    };
+    let scope = UnusedScope { namespace, period_ms: list.period_ms };
+    if let Some(filter) = usage.latest_unused.get(&scope).filter(|_| !list.is_first_page) {
+        return filter;
     }
+    let filter = Arc::new(collect_last_uses(node, scope).await);
+    usage.latest_unused.set(&filter);
+    filter
+}
 
-    pub(crate) fn last_used(&self, key: &GroupKey) -> Option<u64> {
-        self.last_uses.get(key.as_str()).copied()
+async fn collect_last_uses(node: &Node, scope: UnusedScope) -> UnusedFilter {
+    let since_ms = clock::unix_ms().saturating_sub(scope.period_ms);
+    let params = LastUsesParams { namespace: scope.namespace.clone() };
+    let PeerResponses { responses: nodes, silent_nodes } = LAST_USES.query_all(node, params).await;
+    let mut observation =
+        Observation::common(nodes.iter().map(|node| &node.observation), silent_nodes);
+    observation.gaps.retain(|gap| gap.to > since_ms);
+    let mut last_uses = HashMap::new();
+    for (key, used_ms) in nodes.into_iter().flat_map(|node| node.configs) {
+        let latest = last_uses.entry(key).or_insert(used_ms);
+        *latest = used_ms.max(*latest);
     }
-
-    pub(crate) fn matches(&self, viewer: &Caller, key: &GroupKey, entry: &ConfigEntry) -> bool {
-        // A config that was written in the period may still await its first client. While the
-        // observation is shorter than the period, the whole list is marked as inconclusive instead.
-        let is_new =
-            entry.modified().0 >= self.since_ms && self.observation.observed_since <= self.since_ms;
-        !is_new
-            && self.last_used(key).is_none_or(|used_ms| used_ms < self.since_ms)
-            && !ConfigKind::of(key, &entry.content()).is_read_by_server()
-            && viewer.can_list(key)
-    }
+    UnusedFilter { scope, collected: Instant::now(), since_ms, last_uses, observation }
 }

@@ -18,13 +18,15 @@ use crate::domain::policy::stored::NamespacePolicy;
 
 /// Returns a problem for each group in which no config matches a rule, if the viewer may list one of
 /// them. Blocking.
-pub(super) fn check(state: &State, viewer: &Caller) -> Vec<Problem> {
+pub(super) fn check(state: &State, viewer: &Caller, within: Option<&str>) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for id in namespace::used(state).filter_map(|id| NamespaceId::parse(&id).ok()) {
+    let ids = namespace::used(state)
+        .filter(|id| within.is_none_or(|it| it == id) && viewer.can_access_namespace(id));
+    for id in ids.filter_map(|id| NamespaceId::parse(&id).ok()) {
         let policy = NamespacePolicy::load(state, id.as_str());
         // An invalid policy blocks every change.
         let Ok(document) = policy.document() else { continue };
-        if document.max_approvals() > 0 && viewer.can_access_namespace(id.as_str()) {
+        if document.max_approvals() > 0 {
             problems.extend(unprotected(state, viewer, &id, document).map(problem));
         }
     }

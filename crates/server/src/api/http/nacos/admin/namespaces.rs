@@ -17,7 +17,7 @@ use crate::domain::operation::error::OperationError;
 /// Maximum length of a namespace ID in characters, as in Nacos's namespace API.
 const MAX_ID_CHARS: usize = 128;
 
-/// Lists the namespaces. Counting their configs requires a scan of all configs.
+/// Lists the namespaces. Counting their configs requires a scan.
 async fn listed(request: &AdminRequest) -> Result<Vec<ListedNamespace>, ApiError> {
     let caller = request.client.caller.clone();
     let listed = scan(&request.app, move |app, cancellation| {

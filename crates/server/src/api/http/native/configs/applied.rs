@@ -18,12 +18,14 @@ use crate::domain::config::applied::AppliedWrite;
 /// Returns a page of the records of one namespace.
 pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<AppliedPage>> {
     let namespace = request.parameters()?.namespace()?.unwrap_or_else(NamespaceId::public);
+    let keys = request.parameters()?.configs_in(Some(&namespace))?;
     let after = request.parameters()?.after()?;
     let is_enabled = applied_records::is_enabled(&request.app.node, request.app.deadline()).await;
     let state = request.snapshot();
     let caller = request.caller().clone();
     let job = request.scan(move |_, _| {
-        applied_records::list(&state, &caller, &namespace, after.as_ref(), MAX_APPLIED_RECORDS + 1)
+        let limit = MAX_APPLIED_RECORDS + 1;
+        applied_records::list(&state, &caller, &namespace, &keys, after.as_ref(), limit)
     });
     let mut found = job.await?;
     let has_more = found.len() > MAX_APPLIED_RECORDS;
@@ -79,6 +81,7 @@ pub(crate) mod docs {
         .details("Omits the configs that the caller may not read.")
         .param(Param::namespace())
         .param(Param::after())
+        .param(Param::config_names())
         .response(200, "A page of records")
     }
 

@@ -123,6 +123,13 @@ impl Param {
         Self::text(name, &format!("Matches {subject}, ignoring case: {rule}"))
     }
 
+    pub(crate) fn config_names() -> Self {
+        Self::text(
+            "configs",
+            "Lists only these configs of the namespace: GROUP/DATA-ID, comma-separated",
+        )
+    }
+
     pub(crate) fn config_kinds() -> Self {
         let [others @ .., last] = ConfigKind::ALL.map(|kind| format!("`{}`", kind.as_str()));
         let kinds = format!("{} or {last}", others.join(", "));

@@ -131,6 +131,21 @@ impl<'a> QueryParameters<'a> {
             .map_err(|reason| bad_request(&reason.to_string()))
     }
 
+    /// Parses the `configs` parameter, a comma-separated list of `GROUP/DATA-ID`.
+    pub(crate) fn configs_in(
+        &self,
+        namespace: Option<&NamespaceId>,
+    ) -> NativeResult<Vec<GroupKey>> {
+        let parse = |name: &String| {
+            let (group, data_id) = name.split_once('/')?;
+            GroupKey::parse(namespace?.as_str(), group, data_id).ok()
+        };
+        let keys: Option<_> = self.list("configs")?.iter().map(parse).collect();
+        keys.ok_or_else(|| {
+            bad_request("configs requires a namespace, and a list of valid GROUP/DATA-ID")
+        })
+    }
+
     /// Returns the key of the requested service, if the request names one.
     pub(crate) fn service(&self) -> NativeResult<Option<ServiceKey>> {
         let Some(name) = self.text("service")? else { return Ok(None) };

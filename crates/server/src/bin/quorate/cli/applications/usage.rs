@@ -2,13 +2,12 @@
 //! of `config delete`, and `service subscribers`.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use quorate::api::native_types::config::{ConfigList, ConfigName, ConfigSummary};
+use quorate::api::native_types::config::{ConfigName, ConfigSummary, UnusedBasis};
 use quorate::api::native_types::usage::{
     CallersReport, ConfigUseRow, MAX_CLIENT_ROWS, MAX_READERS_CONFIGS, ReadersReport,
     ReadersRequest,
 };
 use quorate::codec::date::iso8601_seconds;
-use quorate::codec::form::encoded;
 use quorate::domain::clients::client_identity::NameSource;
 use quorate::domain::clients::usage::attribution::NamedReader;
 use quorate::domain::clients::usage::observation::Observation;
@@ -131,20 +130,15 @@ pub(in crate::cli) async fn note_use(ctx: &CommandContext, names: &[ResourceName
     }
 }
 
-/// Lists the configurations at `path` that have no recorded use in `period`. Fails if the records
-/// do not cover the period, unless `force` is set.
-pub(in crate::cli) async fn unused(
+/// Formats the configurations that have no recorded use in `period`. Fails if the records of one of the
+/// `pages` do not cover the period, unless `force` is set.
+pub(in crate::cli) fn unused(
     ctx: &CommandContext,
-    path: &str,
+    RowList { rows, is_truncated }: &RowList<ConfigSummary>,
+    pages: &[UnusedBasis],
     period: &str,
     force: bool,
-    limit: usize,
 ) -> Result<String> {
-    let path = format!("{path}unused={}&", encoded(period));
-    let mut pages = Vec::new();
-    let inspect = |page: &ConfigList<_>| pages.extend(page.unused.clone());
-    let RowList { rows, is_truncated } =
-        ctx.inspected_rows::<ConfigSummary>(&path, limit, None, inspect).await?;
     let weakest = pages.iter().max_by_key(|it| (!it.is_conclusive, it.observation.silent_nodes));
     let basis = weakest.context("the server's response lacks the period that it has observed")?;
     ensure!(
@@ -169,7 +163,7 @@ pub(in crate::cli) async fn unused(
     if pages.iter().any(|it| it.is_partial) {
         omissions::note_unreadable("are not listed, even with masked read permission");
     }
-    Ok(ctx.format_rows(&rows, |rows| {
+    Ok(ctx.format_rows(rows, |rows| {
         let mut lines = vec![row(["NAME", "LAST USED", "CHANGED", "BY"])];
         lines.extend(rows.iter().map(|it| {
             let used = it.unused.as_ref().and_then(|unused| unused.last_used);
@@ -177,7 +171,7 @@ pub(in crate::cli) async fn unused(
             let name = ResourceName::from(&it.name).to_string();
             row([name, used, iso8601_seconds(it.time), it.user.clone()])
         }));
-        format!("{}{}{notes}", table(&lines), truncation_note(is_truncated))
+        format!("{}{}{notes}", table(&lines), truncation_note(*is_truncated))
     }))
 }
 

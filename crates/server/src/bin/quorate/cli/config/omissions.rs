@@ -45,12 +45,16 @@ pub(super) fn dubbo_line(count: usize) -> String {
 }
 
 impl CommandContext {
-    /// Returns the active gray releases in all namespaces that the user may list.
-    pub(in crate::cli) async fn active_grays(&self) -> Result<Vec<GrayRow>> {
+    /// Returns the active gray releases that the user may list, in one namespace or in all.
+    pub(in crate::cli) async fn active_grays(
+        &self,
+        namespace: Option<&str>,
+    ) -> Result<Vec<GrayRow>> {
+        let filter = namespace.map(|id| format!("&namespace={}", encoded(id))).unwrap_or_default();
         let mut rows = Vec::new();
         let mut after = String::new();
         loop {
-            let path = format!("/quorate/v1/gray?limit=200{after}");
+            let path = format!("/quorate/v1/gray?limit=200{filter}{after}");
             let page: GrayPage = self.server.get_json(&path).await?;
             rows.extend(page.releases);
             let Some(next) = page.next else { return Ok(rows) };
@@ -59,25 +63,28 @@ impl CommandContext {
     }
 
     /// Returns the gray releases of the selected configurations, with a command's effect on them.
+    /// If all of those configurations are in one `namespace`, only that one is read.
     pub(in crate::cli) async fn gray_omissions(
         &self,
         effect: &str,
+        namespace: Option<&str>,
         is_selected: impl Fn(&ResourceName) -> bool,
     ) -> Result<Vec<Omission>> {
         let omission = |row: &GrayRow| {
             let name = ResourceName::from(&row.config);
             is_selected(&name).then(|| Omission::gray(name.parts(), &row.name, effect))
         };
-        Ok(self.active_grays().await?.iter().filter_map(omission).collect())
+        Ok(self.active_grays(namespace).await?.iter().filter_map(omission).collect())
     }
 
     /// Like [`Self::gray_omissions`], but also returns the changes of open rollouts.
     pub(in crate::cli) async fn staged_omissions(
         &self,
         effect: &str,
+        namespace: Option<&str>,
         is_selected: impl Fn(&ResourceName) -> bool,
     ) -> Result<Vec<Omission>> {
-        let mut all = self.gray_omissions(effect, &is_selected).await?;
+        let mut all = self.gray_omissions(effect, namespace, &is_selected).await?;
         let open = OpenRollouts::load_local(self).await?;
         all.extend(open.within(|name, _| is_selected(name)).omissions(effect));
         Ok(all)

@@ -258,7 +258,10 @@ impl RollbackArgs {
             Submitted::Unchanged => {
                 if let Some((open, name)) = version {
                     open.check(ctx, &BTreeSet::new())?;
-                    omissions::warn(&ctx.gray_omissions(STAYS_ACTIVE, |it| *it == name).await?);
+                    let namespace = Some(name.namespace.as_str());
+                    let grays =
+                        ctx.gray_omissions(STAYS_ACTIVE, namespace, |it| *it == name).await?;
+                    omissions::warn(&grays);
                 }
                 let text = format!("nothing to do: the content already matches {}\n", run.subject);
                 ctx.format_result(&ChangesResult::default(), text).into()

@@ -86,7 +86,8 @@ pub(super) async fn search(ctx: &CommandContext, text: &str, limit: usize) -> Re
         print_error("note: some matches are in masked text; pass --reveal to show them");
     }
     let is_selected = |name: &ResourceName| ctx.is_in_scope(name, group);
-    omissions::warn(&ctx.staged_omissions("is not searched", is_selected).await?);
+    let staged = ctx.staged_omissions("is not searched", ctx.namespace.as_deref(), is_selected);
+    omissions::warn(&staged.await?);
     Ok(ctx.format_rows(&rows, |rows| {
         let line = |it: &Received<SearchMatch>| {
             let line = it.line.map(|line| format!("{line}:")).unwrap_or_default();

@@ -22,6 +22,7 @@ mod import_formats;
 pub(super) mod input;
 mod metadata_edit;
 mod planner;
+mod queries;
 mod records;
 mod registry;
 mod tree_place;

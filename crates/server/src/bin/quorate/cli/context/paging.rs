@@ -169,15 +169,25 @@ impl CommandContext {
                 after = format!("&after={}", encoded(next));
                 continue;
             }
-            let is_truncated = next.is_some() || rows.len() > limit;
-            if is_truncated && self.is_json {
-                print_error(truncation_note(true).trim_end());
-            }
             if rows.is_empty() {
                 seen_namespaces::note_query(path);
             }
-            rows.truncate(limit);
-            return Ok(RowList { rows, is_truncated });
+            return Ok(self.first_rows(rows, limit, next.is_some()));
         }
+    }
+
+    /// Keeps the first `limit` rows of a list. `has_more` is set if it continues after `rows`.
+    pub(in crate::cli) fn first_rows<T>(
+        &self,
+        mut rows: Vec<Received<T>>,
+        limit: usize,
+        has_more: bool,
+    ) -> RowList<T> {
+        let is_truncated = has_more || rows.len() > limit;
+        if is_truncated && self.is_json {
+            print_error(truncation_note(true).trim_end());
+        }
+        rows.truncate(limit);
+        RowList { rows, is_truncated }
     }
 }

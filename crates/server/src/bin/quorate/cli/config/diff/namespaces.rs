@@ -116,7 +116,7 @@ pub(in crate::cli::config) async fn compare(
     let is_selected = |it: &ResourceName| {
         [from, to].contains(&&*it.namespace) && ctx.group().is_none_or(|group| group == it.group)
     };
-    omissions::warn(&ctx.staged_omissions("is not compared", is_selected).await?);
+    omissions::warn(&ctx.staged_omissions("is not compared", None, is_selected).await?);
     report.equal = report.configs.is_empty();
     Ok(CommandOutput {
         is_success: report.equal,

@@ -328,7 +328,7 @@ impl LoadedPlan {
                 .get(&ResourceName::new(namespace, group, data_id))
                 .is_some_and(|it| it.past.is_none())
         });
-        let active = ctx.active_grays().await?;
+        let active = ctx.active_grays(None).await?;
         let active: BTreeSet<_> = active.iter().map(|it| (it.config.parts(), &*it.name)).collect();
         for (key, name) in grays_at(past.current(), past.revision()) {
             if scope.selects(key.parts()) && !active.contains(&(key.parts(), name)) {

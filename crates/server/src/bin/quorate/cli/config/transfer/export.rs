@@ -5,9 +5,9 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::api::native_types::config::ConfigSummary;
+use quorate::auth::permissions::RULES_GROUP;
 use quorate::codec::archive::{self, ArchiveItem, Format};
 use quorate::codec::date::zip_time;
-use quorate::codec::form::encoded;
 use quorate::codec::name_filter;
 use quorate::domain::config::omissions::Omission;
 use quorate::domain::config::registry_gaps::ServiceEndpoints;
@@ -21,8 +21,9 @@ use super::export_refusal::ExportRefusal;
 use super::export_tree::{TreeExport, TreeOutcome};
 use super::file_names::can_be_file;
 use super::import_formats::{MAX_FILE_BYTES, has_extension};
+use crate::cli::args::data::parameter;
 use crate::cli::config::{omissions, secret_files};
-use crate::cli::context::CommandContext;
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::config_metadata::content_type_for;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
@@ -69,8 +70,11 @@ impl ExportArgs {
             Destination::Directory | Destination::File(_) => None,
         };
         let is_stream = stream.is_some();
-        let omissions =
-            ctx.staged_omissions("is not exported", |name| self.selects(ctx, name)).await?;
+        let omissions = ctx
+            .staged_omissions("is not exported", ctx.namespace.as_deref(), |name| {
+                self.selects(ctx, name)
+            })
+            .await?;
         let mut report = ExportReport { omissions, ..ExportReport::default() };
         let selection = self.select(ctx, &mut report.omissions).await?;
         let result = if is_stream || has_extension(&self.path, "zip") {
@@ -110,9 +114,12 @@ impl ExportArgs {
         ctx: &CommandContext,
         omitted: &mut Vec<Omission>,
     ) -> Result<ExportedConfigs> {
-        let filter = self.text.as_ref().map(|text| format!("name={}&", encoded(text)));
-        let filter = filter.unwrap_or_default();
-        let path = format!("/quorate/v1/configs?export=true&{}{filter}", ctx.namespace_query());
+        let filters = [
+            ctx.namespace_query(),
+            parameter("name", self.text.clone()),
+            parameter("group", ctx.group_flag.clone()),
+        ];
+        let path = format!("/quorate/v1/configs?export=true&{}", filters.concat());
         let mut names = Vec::new();
         let mut bytes = 0;
         let listed = ctx.all_rows::<ConfigSummary>(&path).await?;
@@ -148,7 +155,11 @@ impl ExportArgs {
         names: &[ResourceName],
     ) -> Result<Vec<Omission>> {
         let namespaces: BTreeSet<&str> = names.iter().map(|name| name.namespace.as_str()).collect();
-        let mut rows = ctx.all_rows::<ConfigSummary>("/quorate/v1/configs?kind=rules&").await?;
+        // These namespaces have configurations, so an empty list of rules is no sign of a wrong ID.
+        namespaces.iter().for_each(|id| seen_namespaces::dismiss(id));
+        let scope = ctx.namespace_query();
+        let path = format!("/quorate/v1/configs?{scope}group={RULES_GROUP}&");
+        let mut rows = ctx.all_rows::<ConfigSummary>(&path).await?;
         rows.retain(|row| {
             row.kind() == ConfigKind::Rules
                 && namespaces.contains(row.name.namespace.as_str())

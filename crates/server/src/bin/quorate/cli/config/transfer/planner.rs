@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use quorate::api::native_types::applied::AppliedUpdate;
 use quorate::api::native_types::config::ConfigSummary;
-use quorate::codec::form::encoded;
 use quorate::domain::config::omissions::{Omission, STAYS_ACTIVE, mark_withdrawn};
 use quorate::domain::operation::config_kind::BulkOperation;
 use quorate::domain::operation::dubbo::has_dubbo_name;
@@ -19,6 +18,7 @@ use super::digests::digests_of;
 use super::export_notes::ExportNotes;
 use super::file_names::can_be_file;
 use super::input::{InputConfig, Layout, TransferInput};
+use super::queries;
 use super::records::{self, AppliedFiles, AppliedRecords};
 use super::registry::{self, listed_documents};
 use super::upload::{ApplyMode, ConfigUpload};
@@ -45,19 +45,15 @@ impl UploadPlanner<'_> {
     /// Reads the server's state and plans the changes, including those that are conflicts.
     pub(super) async fn plan(&self, ctx: &CommandContext) -> Result<ApplyPlan> {
         let Self { upload, input, open, aborts, .. } = *self;
-        // Skip a namespace that has nothing left to publish. Its ID may be invalid, which would fail
-        // the request.
-        let has_files = |id: &String| input.configs.keys().any(|name| name.namespace == *id);
-        let namespaces: Vec<_> =
-            input.namespaces.iter().filter(|id| upload.prunes() || has_files(id)).collect();
+        let queries = queries::of(input, upload.prunes());
         // The records come first. If a concurrent run applies the same files in between, they then
         // equal the server, instead of differing from a newer record.
         let records = if upload.keeps_records(input) {
-            AppliedRecords::load(ctx, &namespaces).await?
+            AppliedRecords::load(ctx, &queries).await?
         } else {
             AppliedRecords::Unused
         };
-        let rows = list(ctx, &namespaces).await?;
+        let rows = list(ctx, &queries).await?;
         let check = |applied, notes| BaseCheck { applied, notes, open, aborts };
         let base = match self.base {
             Some(tree) => Some(check(&tree.files, None)),
@@ -84,17 +80,11 @@ impl UploadPlanner<'_> {
     }
 }
 
-async fn list(ctx: &CommandContext, namespaces: &[&String]) -> Result<ListedConfigs> {
+async fn list(ctx: &CommandContext, queries: &[String]) -> Result<ListedConfigs> {
     let mut rows = BTreeMap::new();
-    for namespace in namespaces {
-        // A stale list would make a file look as if it were already published.
-        let path = format!(
-            "/quorate/v1/configs?consistency=linearizable&namespace={}&",
-            encoded(namespace)
-        );
-        for row in ctx.all_rows::<ConfigSummary>(&path).await? {
-            rows.insert(ResourceName::new(namespace, &row.name.group, &row.name.data_id), row);
-        }
+    for query in queries {
+        let listed = ctx.all_rows::<ConfigSummary>(&format!("/quorate/v1/configs?{query}")).await?;
+        rows.extend(listed.into_iter().map(|row| (ResourceName::from(&row.name), row)));
     }
     Ok(rows)
 }
@@ -300,7 +290,9 @@ impl<'a> PlanDraft<'a> {
                 || removed.contains(name)
                 || upload.would_prune(input, plan, name)
         };
-        let grays = ctx.gray_omissions(STAYS_ACTIVE, is_managed).await?;
+        let first = input.configs.keys().next().filter(|_| input.namespaces.len() == 1);
+        let namespace = first.map(|name| name.namespace.as_str());
+        let grays = ctx.gray_omissions(STAYS_ACTIVE, namespace, is_managed).await?;
         plan.omissions.extend(grays);
         mark_withdrawn(&mut plan.omissions, |name| removed.iter().any(|it| it.parts() == name));
         Ok(())

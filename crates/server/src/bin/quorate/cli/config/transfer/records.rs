@@ -30,15 +30,13 @@ pub(super) enum AppliedRecords {
 }
 
 impl AppliedRecords {
-    /// Reads the records that the user may see in the namespaces.
-    pub(super) async fn load(ctx: &CommandContext, namespaces: &[&String]) -> Result<Self> {
+    /// Reads the records that the user may see, for each of the [`super::queries`].
+    pub(super) async fn load(ctx: &CommandContext, queries: &[String]) -> Result<Self> {
         let mut files = AppliedFiles::new();
-        for namespace in namespaces {
-            let namespace = encoded(namespace);
+        for query in queries {
             let mut after = String::new();
             loop {
-                let path =
-                    format!("{APPLIED_PATH}?consistency=linearizable&namespace={namespace}{after}");
+                let path = format!("{APPLIED_PATH}?{query}{after}");
                 let page = match ctx.server.get_json::<AppliedPage>(&path).await {
                     Err(error) if error_status(&error) == Some(403) => return Ok(Self::Denied),
                     page => page?,
@@ -49,7 +47,7 @@ impl AppliedRecords {
                 let rows = page.records.iter();
                 files.extend(rows.map(|row| (ResourceName::from(&row.name), row.digests())));
                 let Some(next) = page.next else { break };
-                after = format!("&after={}", encoded(&next));
+                after = format!("after={}", encoded(&next));
             }
         }
         Ok(Self::Kept(files))

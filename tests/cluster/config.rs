@@ -15,3 +15,4 @@ mod listeners;
 pub(crate) mod long_poll;
 mod pitfalls;
 mod restore;
+mod scoped_queries;

@@ -2,6 +2,7 @@
 
 mod base;
 mod dubbo;
+mod few_files;
 mod fixture;
 mod records;
 mod teams;

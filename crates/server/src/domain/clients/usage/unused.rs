@@ -74,3 +74,31 @@ impl LatestUnused {
         self.0.lock().take_if(|filter| filter.collected.elapsed() >= MAX_AGE);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scope(namespace: Option<&str>, period_ms: u64) -> UnusedScope {
+        UnusedScope { namespace: namespace.map(str::to_owned), period_ms }
+    }
+
+    #[test]
+    fn latest_filter_serves_only_its_scope_until_it_expires() {
+        let latest = LatestUnused::default();
+        let collect = |collected| {
+            latest.set(&Arc::new(UnusedFilter {
+                scope: scope(Some("dev"), 1),
+                collected,
+                since_ms: 0,
+                last_uses: HashMap::new(),
+                observation: Observation::default(),
+            }));
+        };
+        collect(Instant::now() + Duration::from_secs(3600));
+        let scopes = [scope(Some("dev"), 1), scope(Some("dev"), 2), scope(None, 1)];
+        assert_eq!(scopes.each_ref().map(|it| latest.get(it).is_some()), [true, false, false]);
+        collect(Instant::now() - MAX_AGE);
+        assert!(latest.get(&scopes[0]).is_none() && latest.0.lock().is_none());
+    }
+}

@@ -16,8 +16,10 @@ use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::{LogTime, Revision};
 use serde::{Deserialize, Serialize};
 
+use crate::auth::Caller;
 use crate::codec::date::iso8601;
 use crate::domain::config::history;
+use crate::domain::operation::key_ranges::{ANY, KeyRanges};
 use crate::domain::operation::query_snapshot::QuerySnapshot;
 
 /// The least amount by which `quorate backup restore` raises the revision by default.
@@ -153,9 +155,16 @@ impl<'a> PastState<'a> {
     /// Returns the keys that exist now or have a history entry after the target.
     pub fn keys(&self, within: Option<&NamespaceId>) -> BTreeSet<&'a GroupKey> {
         let current = self.state.configs_between(KeyBounds::default(), within).map(|(key, _)| key);
-        let changed = self.state.history_after(self.revision).map(|entry| &entry.key);
-        let is_within = |key: &&GroupKey| within.is_none_or(|id| id.as_str() == key.namespace());
-        current.chain(changed.filter(is_within)).collect()
+        let Some(namespace) = within else {
+            return current
+                .chain(self.state.history_after(self.revision).map(|it| &it.key))
+                .collect();
+        };
+        let ranges = KeyRanges::new(&Caller::unrestricted(), Some(namespace), [ANY, ANY]);
+        let next = self.state.history_after(self.revision).next().map_or(u64::MAX, |it| it.id);
+        let ids = ranges.iter().flat_map(|range| self.state.history_ids_in_range(range));
+        let changed = ids.filter(|id| *id >= next).filter_map(|id| self.state.history(id));
+        current.chain(changed.map(|entry| &entry.key)).collect()
     }
 
     /// Returns a config's version at the target. Blocks if it must be read from disk.
@@ -239,11 +248,17 @@ pub(crate) fn version_at(
 fn gapless_after(state: &State) -> Revision {
     let mut newest_first = state.all_history().rev();
     let Some(mut first) = newest_first.next() else { return state.history_floor().revision };
-    for entry in newest_first {
-        if entry.id + 1 != first.id {
-            break;
+    let oldest = state.all_history().next().unwrap_or(first);
+    // The count shows without a scan that no ID is missing.
+    if first.id - oldest.id + 1 == state.history_count() as u64 {
+        first = oldest;
+    } else {
+        for entry in newest_first {
+            if entry.id + 1 != first.id {
+                break;
+            }
+            first = entry;
         }
-        first = entry;
     }
     let floor = state.history_floor();
     // A missing entry can have the same revision as the one after it.

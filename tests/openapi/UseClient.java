@@ -66,7 +66,7 @@ public class UseClient {
         null, null, null, null, null, null, true, true, null, null, null, null, null, null);
     check(page.getClients().get(0).getFindings().size() == 1, page);
 
-    for (Problem problem : cluster.listProblems(null, null, null).getProblems()) {
+    for (Problem problem : cluster.listProblems(null, null, null, null).getProblems()) {
       check(!problem.getSubject().toJson().isEmpty(), problem);
       System.out.println("problem " + problem.getCode() + ", severity " + problem.getSeverity());
     }

@@ -159,6 +159,7 @@ impl GrpcState {
         // Undo the increment for a repeated or rejected setup. A first setup keeps its slot until
         // the connection closes.
         if set_up == SetupResult::First {
+            connection.record_identity();
             self.index.lock().insert(connection);
         } else {
             self.release_ip_slot(&ip);

@@ -19,7 +19,7 @@ use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::audit::{self, AUDIT_RECORDS, CHECK_AUDIT};
 use crate::domain::clients::model::sources::ClientSources;
 use crate::domain::clients::model::{CLIENTS, local};
-use crate::domain::clients::usage::attribution;
+use crate::domain::clients::usage::attribution::{self, ReaderScope};
 use crate::domain::clients::usage::readers::{LAST_USES, READERS, local_last_uses, local_readers};
 use crate::domain::cluster::grpc_connections::{
     CLIENT_METRICS, CONNECTION_SHARE, CONNECTIONS, LOAD, RELOAD_TO, RESET,
@@ -32,7 +32,7 @@ use crate::domain::config::listeners::{
 };
 use crate::domain::discovery::activity::{self, SERVICE_ACTIVITY, TURNOVER};
 use crate::domain::discovery::outages;
-use crate::domain::discovery::services::REMOVE_SERVICE;
+use crate::domain::discovery::services::{self, REMOVE_SERVICE};
 use crate::domain::discovery::subscribe::SUBSCRIBERS;
 use crate::domain::discovery::timeline::event::ServiceEventKind;
 use crate::domain::discovery::timeline::query::SERVICE_EVENTS;
@@ -43,7 +43,7 @@ use crate::domain::operation::peer_query::{
     ReadersParams, ReloadToParams, ResetParams, RolloutListenersParams, TimelineQuery,
     UnhealthyCausesParams, UsageQuery,
 };
-use crate::domain::reports::callers::{CALLERS, local_callers};
+use crate::domain::reports::callers::{CALLERS, instance_addresses, local_callers};
 use crate::domain::rollout::gates::listeners::local_listeners;
 use crate::domain::rollout::gates::runner::ROLLOUT_LISTENERS;
 use crate::domain::rollout::gates::sample::SampleScope;
@@ -95,42 +95,33 @@ async fn count_listeners_at(
     Ok(COUNT_LISTENERS_AT.encode(&counts))
 }
 
+/// Calls `read` with the parts of this node that know about its clients.
+fn with_sources<T>(server: &Server, read: impl FnOnce(ClientSources<'_>) -> T) -> T {
+    let app = server.app();
+    read(ClientSources {
+        node: &app.node,
+        auth: &app.auth,
+        usage: &app.usage,
+        activity: &app.client_activity,
+        registrants: &app.timeline.registrants,
+        connections: server,
+        down_since: &|key| outages::find(&app.naming, key).map(|it| it.since_ms),
+        is_deleted: &|key| {
+            app.timeline.last_change(key).is_some_and(|it| it.kind == ServiceEventKind::Deleted)
+        },
+        services_in: &|namespace| services::all_unchecked(&app.node, Some(namespace)),
+    })
+}
+
 async fn report_clients(
     server: &Server,
     params: ClientsParams,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
-    let ClientsParams { address_hash, scope, is_indexed, has_past_reads, closed_within_ms } =
-        params;
     let app = server.app();
     let server = server.clone();
-    let is_list = scope == ClientScope::All;
-    let report = move || {
-        let app = server.app();
-        let sources = ClientSources {
-            node: &app.node,
-            auth: &app.auth,
-            usage: &app.usage,
-            activity: &app.client_activity,
-            registrants: &app.timeline.registrants,
-            connections: &server,
-            down_since: &|key| outages::find(&app.naming, key).map(|it| it.since_ms),
-            is_deleted: &|key| {
-                app.timeline.last_change(key).is_some_and(|it| it.kind == ServiceEventKind::Deleted)
-            },
-        };
-        let report = if let ClientScope::At(addresses) = &scope
-            && is_indexed
-        {
-            local::indexed_report(sources, addresses)
-        } else if scope == ClientScope::ClosedReaders {
-            local::closed_readers(sources, closed_within_ms)
-        } else if has_past_reads {
-            local::report_with_past_reads(sources, &scope)
-        } else {
-            local::report(sources, &scope, address_hash.as_deref())
-        };
-        CLIENTS.encode(&report)
-    };
+    let is_list = params.scope == ClientScope::All && params.hosts.is_none();
+    let report =
+        move || CLIENTS.encode(&with_sources(&server, |sources| local::report(sources, &params)));
     if is_list {
         return Ok(app.scan_blocking(&app.searches, move |_, _| report()).await?);
     }
@@ -239,18 +230,40 @@ async fn check_audit(node: Node, app: &App) -> Result<Vec<u8>, QueryFailure> {
     Ok(CHECK_AUDIT.encode(&read.await??)?)
 }
 
+/// Returns the readers that a query names by their services.
+async fn reader_scope(
+    server: &Server,
+    query: &UsageQuery,
+) -> Result<Option<ReaderScope>, QueryFailure> {
+    if let UsageQuery::Readers(ReadersParams { keys, .. }) = query {
+        let keys = keys.iter().filter_map(|key| GroupKey::from_record(key).ok());
+        return Ok(Some(ReaderScope::Configs(keys.collect())));
+    }
+    let UsageQuery::Callers(service) = query else { return Ok(None) };
+    let service = service.clone();
+    let server = server.clone();
+    let find = move || {
+        let addresses = with_sources(&server, |sources| instance_addresses(sources, &service));
+        ReaderScope::Service(service, addresses)
+    };
+    Ok(Some(tokio::task::spawn_blocking(find).await?))
+}
+
 async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
     let app = server.app();
     let server = server.clone();
-    if !matches!(query, UsageQuery::LastUses(_)) {
-        attribution::update(&app.node, &app.usage, 0).await;
+    if let Some(scope) = reader_scope(&server, &query).await? {
+        attribution::update_for_query(&app.node, &app.usage, scope).await;
     }
     let report = app.scan_blocking(&app.searches, move |app, _| -> Result<_, QueryFailure> {
         let node = &app.node;
         let usage = &app.usage;
         Ok(match query {
             UsageQuery::Callers(service) => {
-                CALLERS.encode(&local_callers(node, usage, &app.naming.subscriptions, &service))?
+                let subscriptions = &app.naming.subscriptions;
+                CALLERS.encode(&with_sources(&server, |it| {
+                    local_callers(it, subscriptions, &service)
+                }))?
             }
             UsageQuery::Readers(ReadersParams { keys, limit }) => {
                 let keys: Result<Vec<_>, _> =

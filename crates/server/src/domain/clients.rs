@@ -3,6 +3,7 @@
 //! - [`model`]: the processes behind all connections and requests. Every feature uses it.
 //! - [`application`], [`client_identity`], [`config_client`], [`item`], [`finding`]: its terms.
 //! - [`sdk`], [`frameworks`], [`spelling`]: the names that clients send.
+//! - [`signature`]: the filters by which a query skips most clients.
 //! - [`runs`]: routine ends and failed starts.
 //! - [`usage`]: the readers of configs and services.
 
@@ -15,5 +16,6 @@ pub(crate) mod item;
 pub(crate) mod model;
 pub(crate) mod runs;
 pub(crate) mod sdk;
+pub(crate) mod signature;
 pub(crate) mod spelling;
 pub mod usage;

@@ -40,9 +40,13 @@ impl<K: Ord> TenantTurns<K> {
 
     /// Returns a tenant's queue, which exists while a job holds a reference to it.
     fn queue(&self, tenant: K) -> Arc<Semaphore> {
+        self.queue_with(tenant, 1)
+    }
+
+    fn queue_with(&self, tenant: K, permits: usize) -> Arc<Semaphore> {
         let mut queues = self.0.lock();
         queues.get(&tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let queue = Arc::new(Semaphore::new(1));
+            let queue = Arc::new(Semaphore::new(permits));
             queues.retain(|_, queue| queue.strong_count() > 0);
             queues.insert(tenant, Arc::downgrade(&queue));
             queue
@@ -60,7 +64,8 @@ pub(crate) struct QueueSize {
 }
 
 /// The slots of a job, and its user's turn.
-pub(super) struct QueueTurn {
+#[derive(Debug)]
+pub(crate) struct QueueTurn {
     slots: OwnedSemaphorePermit,
     _user: Option<OwnedSemaphorePermit>,
 }
@@ -81,6 +86,8 @@ pub(crate) struct FairQueue {
     user_turns: TenantTurns,
     /// The turns of each user within each tenant.
     own_turns: TenantTurns<(Tenant, Tenant)>,
+    /// The jobs that each user may still start with [`Self::enter_leaving_slot`].
+    user_shares: TenantTurns,
 }
 
 impl FairQueue {
@@ -93,6 +100,7 @@ impl FairQueue {
             turns: TenantTurns::default(),
             user_turns: TenantTurns::default(),
             own_turns: TenantTurns::default(),
+            user_shares: TenantTurns::default(),
         }
     }
 
@@ -118,6 +126,30 @@ impl FairQueue {
             return Some(permit);
         }
         Some(self.take_turn(tenant(), job, deadline).await?.slots)
+    }
+
+    /// Like [`Self::enter`], but one user's jobs leave a slot to the others. Anonymous callers cannot be
+    /// told apart, so they can take all slots.
+    pub(crate) async fn enter_leaving_slot(
+        &self,
+        tenant: Tenant,
+        job: QueueSize,
+        deadline: Instant,
+    ) -> Option<QueueTurn> {
+        let user = request_tenant::current_user();
+        if user == Tenant::Unassigned {
+            return self.enter(|| tenant, job, deadline).await.map(QueueTurn::from);
+        }
+        let max_jobs = self.size.slots.saturating_sub(1).max(1);
+        let share = self.user_shares.queue_with(user, max_jobs as usize);
+        let share = if let Ok(share) = Arc::clone(&share).try_acquire_owned() {
+            share
+        } else {
+            let _place = self.places.acquire(tenant.clone(), job.places).ok()?;
+            let waited = timeout_at(deadline, share.acquire_owned()).await;
+            waited.inspect_err(|_| self.places.record_timeout()).ok()?.ok()?
+        };
+        Some(QueueTurn { slots: self.enter(|| tenant, job, deadline).await?, _user: Some(share) })
     }
 
     /// Like [`Self::enter`], but the user's next job starts to wait for slots only when the result is

@@ -9,8 +9,11 @@ export type ProblemSubject = Schemas["ProblemSubject"];
 export type Problem = ProblemReport["problems"][number];
 export type ProblemReport = Schemas["Problems"];
 
-export const getProblems = (namespace: string | undefined, signal: AbortSignal): Promise<ProblemReport> =>
-  requestJson("GET", "/quorate/v1/problems", { params: { namespace }, signal });
+export const getProblems = (
+  namespace: string | undefined,
+  clients: boolean,
+  signal: AbortSignal,
+): Promise<ProblemReport> => requestJson("GET", "/quorate/v1/problems", { params: { namespace, clients }, signal });
 
 export const isAboutService = ({ subject }: Problem, { namespace, group, name }: ServiceKey): boolean =>
   subject.type === "service" && subject.namespace === namespace && subject.group === group && subject.name === name;

@@ -437,7 +437,7 @@ pub(super) fn listen(
         // no change is missed.
         let key = Allowed::unchecked(key);
         let current_md5 = config::md5_for(&server.app.node, &key, connection.labels());
-        connection.history.lock().listen(&key, md5.digest(), current_md5);
+        connection.history.record_config(&key, |it| it.listen(&key, md5.digest(), current_md5));
         if server.app.node.watch_index().report_or_defer(&key, md5, current_md5) {
             // The client will read the config, but may not send its new MD5 in another listen
             // request. Mark the listener as outdated, so that the client is notified even if the

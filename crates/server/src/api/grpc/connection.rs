@@ -6,7 +6,7 @@ mod close_reason;
 mod id;
 mod identity;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -32,10 +32,10 @@ pub(super) use self::auth::RevokedResource;
 pub(super) use self::close_reason::CloseReason;
 use super::connection_services::ConnectionServices;
 use super::outbox::Outbox;
-use super::payload::{GrpcError, truncate};
+use super::payload::GrpcError;
 use crate::api::state::App;
 use crate::auth::{LastCaller, RequestOrigin};
-use crate::domain::clients::model::facts::ChannelHistory;
+use crate::domain::clients::model::connection_history::ConnectionHistory;
 use crate::domain::clients::usage::ReadVersion;
 use crate::domain::config::long_poll::listener_bytes;
 use crate::platform::clock;
@@ -114,7 +114,7 @@ pub(super) struct Connection {
     /// Signaled when the setup completes.
     registered: Notify,
     /// A leaf lock.
-    pub(super) history: Mutex<ChannelHistory>,
+    pub(super) history: ConnectionHistory,
     auth: Mutex<ConnectionAuth>,
     pub(super) last_caller: LastCaller,
     /// The config listeners. `None` after the connection has closed, so that an in-flight request
@@ -172,7 +172,7 @@ impl Connection {
             waiter: OnceLock::new(),
             registered: Notify::new(),
             auth: Mutex::default(),
-            history: Mutex::default(),
+            history: ConnectionHistory::default(),
             last_caller: LastCaller::default(),
             watches: Mutex::new(Some(HashMap::new())),
             services: Mutex::new(Some(ConnectionServices::default())),
@@ -362,13 +362,6 @@ impl Connection {
         self.setup()?.app().or_else(|| self.header_application.get().map(String::as_str))
     }
 
-    /// Records the application name in a request's headers.
-    pub(super) fn record_application(&self, headers: &BTreeMap<String, String>) {
-        if let Some(name) = headers.get("app") {
-            self.header_application.get_or_init(|| truncate(name.clone()));
-        }
-    }
-
     /// Adds a listener for a key, or updates the client's MD5 in an existing one. Compare the
     /// client's MD5 with the config's only after this call, so that no change is missed.
     ///
@@ -413,7 +406,7 @@ impl Connection {
     /// applies to all SDKs in [`DROPS_NOTIFICATIONS`], because they listen when they are notified.
     /// Other SDKs may read the content again instead.
     pub(super) fn record_large_read(&self, key: &GroupKey, version: ReadVersion, tag: u8) {
-        let attempts = self.history.lock().read_large(key, version);
+        let attempts = self.history.record_config(key, |it| it.read_large(key, version));
         if (1..=MAX_CONFIRMATION_REQUESTS).contains(&attempts)
             && self.is_client(&DROPS_NOTIFICATIONS)
             && self.is_listening(key)

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::Server;
 use super::connection::Connection;
+use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::model::address_index::AddressIndex;
-use crate::domain::clients::model::facts::connection_id;
+use crate::domain::clients::model::facts::{ChannelFacts, connection_id};
 use crate::domain::clients::model::sources::{ChannelSelector, ConnectionSource, OpenConnections};
 
 /// The connections that are set up, by channel ID and by reported address.
@@ -19,27 +20,32 @@ pub(super) struct ConnectionIndex {
 impl ConnectionIndex {
     pub(super) fn insert(&mut self, connection: &Arc<Connection>) {
         let id = connection_id(&connection.id);
-        self.by_address.insert(&connection.reported_address(), id);
+        self.by_address.insert(&listed_address(connection), id);
         self.by_id.insert(id, Arc::clone(connection));
     }
 
     pub(super) fn remove(&mut self, connection: &Connection) {
         let id = connection_id(&connection.id);
-        self.by_address.remove(&connection.reported_address(), id);
+        self.by_address.remove(&listed_address(connection), id);
         self.by_id.remove(&id);
     }
 }
 
+/// Returns the reported address as the client list has it, which truncates a long one.
+fn listed_address(connection: &Connection) -> String {
+    ClientIdentity::new(&connection.reported_address(), "", "", "").address
+}
+
 impl ConnectionSource for Server {
-    fn select(&self, select: ChannelSelector<'_>) -> OpenConnections {
-        let mut all = self.registered_connections();
-        all.retain(|it| {
-            select([&it.reported_address(), &it.peer.ip().to_string()], &it.history.lock())
-        });
-        Box::new(all.into_iter().filter_map(|it| it.facts()))
+    fn select<'a>(&self, select: ChannelSelector<'a>) -> OpenConnections<'a> {
+        let is_selected = move |it: &Connection| select(&it.history.signature(), it.peer);
+        let index = self.index.lock();
+        let found: Vec<_> = index.by_id.values().filter(|it| is_selected(it)).cloned().collect();
+        drop(index);
+        Box::new(found.into_iter().filter(move |it| is_selected(it)).filter_map(|it| it.facts()))
     }
 
-    fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections {
+    fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections<'static> {
         let index = self.index.lock();
         let ids = index.by_address.ids(addresses);
         let found: Vec<_> = ids.iter().filter_map(|id| index.by_id.get(id)).cloned().collect();
@@ -47,7 +53,12 @@ impl ConnectionSource for Server {
         Box::new(found.into_iter().filter_map(|it| it.facts()))
     }
 
-    fn address_of(&self, id: u64) -> Option<String> {
-        Some(self.index.lock().by_id.get(&id)?.reported_address().into_owned())
+    fn get(&self, id: u64) -> Option<ChannelFacts> {
+        let connection = self.index.lock().by_id.get(&id).cloned();
+        connection?.facts()
+    }
+
+    fn login_keys(&self) -> Vec<u64> {
+        self.index.lock().by_id.values().flat_map(|it| it.history.login_keys()).collect()
     }
 }

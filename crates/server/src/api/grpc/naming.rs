@@ -264,6 +264,7 @@ pub(super) async fn publish(
             connection.history.lock().deregister(key);
         } else if is_first {
             connection.history.lock().deregistered.retain(|it| *it != **key);
+            connection.history.record_service(key);
             services.published.insert(node.naming().shared_key(key));
         }
         Ok(())
@@ -369,6 +370,7 @@ pub(super) async fn subscribe(context: RequestContext<'_>, fields: &JsonFields) 
                 .subscribe(&key, subscriber, listener)
                 .map_err(|reason| GrpcError::new(OVER_THRESHOLD, reason.to_string()))?;
             if services.subscribed.insert(ServiceKey::clone(&key), filter.clone()).is_none() {
+                connection.history.record_service(&key);
                 services.fresh.push((Instant::now(), ServiceKey::clone(&key)));
             }
             Ok(())

@@ -6,18 +6,19 @@ use std::time::Duration;
 use quorate_core::model::kv::Table;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use crate::auth::records::{self, ApiToken};
+use crate::domain::clients::item::ItemName;
 use crate::domain::clients::model::facts::{credential_id, registrant_id};
+use crate::domain::clients::model::listing::{self, ListReports, ListScope, ListTarget};
 use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::clients::model::{processes, reports};
-use crate::domain::operation::peer_query::ClientScope;
+use crate::domain::clients::model::processes;
+use crate::domain::operation::peer_query::ClientSelection;
 use crate::platform::blocking;
 
-/// Shorter than the 2 s for which the CLI and the console wait, so that they get the counts of the
-/// other nodes if one is down.
-const PEER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Timeout for a round of reports. If a node is down, all rounds take 1.5 s, so that the CLI and the
+/// console get the counts of the other nodes within the 2 s for which they wait.
+const PEER_TIMEOUT: Duration = Duration::from_millis(1200);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -45,8 +46,10 @@ pub struct AffectedClients {
 
 /// Counts the clients of a local user on all nodes.
 pub(crate) async fn count(node: &Node, user: String) -> AffectedClients {
-    let deadline = Instant::now() + PEER_TIMEOUT;
-    let (mut reports, silent_nodes) = reports(node, ClientScope::All, None, Some(deadline)).await;
+    let target = ListTarget::Selected(ClientSelection::Name(user.clone()));
+    let scope = ListScope { target, has_logins: false };
+    let ListReports { mut reports, silent_nodes, .. } =
+        Box::pin(listing::collect(node, &scope, PEER_TIMEOUT)).await;
     let is_partial = silent_nodes > 0 || reports.iter().any(|report| report.is_cut);
     let node = node.clone();
     blocking::run(move || {
@@ -79,12 +82,20 @@ fn count_open(
     let is_counted = |channel: &&ReportedChannel| channel.is_open() && is_affected(channel);
     let clients = processes.iter().filter(|it| it.channels.iter().any(|it| is_counted(&it)));
     let channels = processes.iter().flat_map(|process| &process.channels).filter(is_counted);
-    let ids: HashSet<u64> = channels.map(|channel| channel.id).collect();
+    let mut ids = HashSet::new();
+    let mut registered = HashSet::<&ItemName>::new();
+    for channel in channels {
+        ids.insert(channel.id);
+        registered.extend(channel.services());
+    }
     // A report lists only some instances of a channel, but every node's registry has them all.
     let mut instances = HashSet::new();
-    for (client, _, service, published) in node.naming().published(None) {
-        if ids.contains(&registrant_id(&client, &service)) {
-            instances.extend(published.iter().map(|it| (service.clone(), it.instance_address())));
+    for service in registered.into_iter().filter_map(ItemName::service_key) {
+        for (client, published) in node.naming().publishers(&service) {
+            if ids.contains(&registrant_id(&client, &service)) {
+                let own = published.iter().map(|it| (service.clone(), it.instance_address()));
+                instances.extend(own);
+            }
         }
     }
     ClientCounts { clients: clients.count(), instances: instances.len() }

@@ -5,30 +5,36 @@
 //! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 //!
+//! A query about some clients first finds their addresses: see [`listing`] and [`selection`].
 //! A report can include the [`past_reads`] of the usage records. The queries of users wait for a
 //! slot in [`survey`], and background tasks wait for the [`ProcessSurvey::pause`] of their last one.
 //! [`unregistered_ends`] searches only among the clients that have left since its last search.
 
 pub(crate) mod activity;
 pub(crate) mod address_index;
+pub(crate) mod connection_history;
 pub(crate) mod facts;
 pub(crate) mod join;
+pub(crate) mod listing;
 pub(crate) mod local;
 pub(crate) mod past_reads;
 pub(crate) mod process;
+pub(crate) mod registrants;
 pub(crate) mod report;
 mod report_builder;
+pub(crate) mod selection;
+mod shared_rounds;
 pub(crate) mod sources;
 pub(crate) mod survey;
 pub(crate) mod unregistered_ends;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
-use quorate_core::model::kv::{KvKey, Table};
+use quorate_core::model::kv::{KvKey, SEPARATOR, Table};
 use quorate_raft::node::Node;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -135,10 +141,10 @@ async fn find(node: &Node, scope: ClientScope, closed_within_ms: Option<u64>) ->
 /// The way in which the nodes find the processes at some addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProcessSearch {
-    /// Every node visits all of its clients.
+    /// Every node reports all that it knows about the addresses.
     Complete,
-    /// Every node uses its indexes, so that the cost does not grow with the number of clients. See
-    /// [`local::indexed_report`]. Finding persistent instances takes a scan of their keys.
+    /// Every node uses only its indexes, and omits what they do not find. Finding persistent instances
+    /// takes a scan of their keys.
     Indexed { with_persistent: bool },
 }
 
@@ -163,7 +169,7 @@ pub(crate) async fn search(
     }
     let addresses: BTreeSet<_> =
         addresses.iter().map(|it| ip::canonical(it).into_owned()).collect();
-    let scope = ClientScope::At(addresses.clone());
+    let scope = ClientScope::At(addresses);
     let is_indexed = method != ProcessSearch::Complete;
     let params = ClientsParams { scope, is_indexed, ..ClientsParams::default() };
     let (reports, silent_nodes) = query_reports(node, params, Some(deadline)).await;
@@ -171,25 +177,16 @@ pub(crate) async fn search(
     let responding_nodes = reports.len();
     let observed_since_ms = reports.iter().map(|it| it.started_ms).max().unwrap_or_default();
     let is_cut = reports.iter().any(|it| it.is_cut);
-    let join_all = move || {
-        let is_at_address = |key: &KvKey| {
-            service_records::instance_ip(key)
-                .is_some_and(|it| addresses.contains(&*ip::canonical(it)))
-        };
-        let mut channels = reported_channels(reports);
-        channels.extend(match method {
-            ProcessSearch::Complete => persistent_channels(&node, |_| true),
-            ProcessSearch::Indexed { with_persistent: true } => {
-                persistent_channels(&node, is_at_address)
-            }
-            ProcessSearch::Indexed { with_persistent: false } => Vec::new(),
-        });
-        join::join(channels)
+    let join_all = move || match method {
+        ProcessSearch::Indexed { with_persistent: false } => join::join(reported_channels(reports)),
+        ProcessSearch::Indexed { with_persistent: true } | ProcessSearch::Complete => {
+            processes(&node, reports)
+        }
     };
-    let processes = spawn_blocking(join_all).await;
-    let is_cut = is_cut || processes.is_err();
+    let joined = spawn_blocking(join_all).await;
+    let is_cut = is_cut || joined.is_err();
     ProcessSurvey {
-        processes: processes.unwrap_or_default(),
+        processes: joined.unwrap_or_default(),
         observed_since_ms,
         responding_nodes,
         silent_nodes,
@@ -202,10 +199,9 @@ pub(crate) async fn search(
 pub(crate) async fn reports(
     node: &Node,
     scope: ClientScope,
-    address_hash: Option<String>,
     deadline: Option<Instant>,
 ) -> (Vec<NodeClients>, usize) {
-    let params = ClientsParams { address_hash, scope, ..ClientsParams::default() };
+    let params = ClientsParams { scope, ..ClientsParams::default() };
     query_reports(node, params, deadline).await
 }
 
@@ -227,8 +223,14 @@ async fn query_reports(
 
 /// Joins the reported channels and the persistent instances. Blocking.
 pub(crate) fn processes(node: &Node, reports: Vec<NodeClients>) -> Vec<ClientProcess> {
+    let items = reports.iter().flat_map(|it| &it.items);
+    let namespaces: BTreeSet<_> = items.map(|it| it.name.namespace.as_str()).collect();
+    let addresses = reports.iter().flat_map(|it| &it.channels).flat_map(|it| it.host_addresses());
+    let addresses: HashSet<_> = addresses.map(ip::canonical).collect();
+    let persistent =
+        persistent_channels(node, &namespaces, |it| addresses.contains(&*ip::canonical(it)));
     let mut channels = reported_channels(reports);
-    channels.extend(persistent_channels(node, |_| true));
+    channels.extend(persistent);
     join::join(channels)
 }
 
@@ -250,19 +252,29 @@ fn reported_channels(reports: Vec<NodeClients>) -> Vec<ReportedChannel> {
     channels
 }
 
-/// Returns a channel for each address of the services that have a selected persistent instance.
-fn persistent_channels(node: &Node, is_selected: impl Fn(&KvKey) -> bool) -> Vec<ReportedChannel> {
+/// Returns a channel for each service and selected address of the persistent instances in some
+/// namespaces. Such a channel only joins a process that uses its namespace at its address.
+fn persistent_channels(
+    node: &Node,
+    namespaces: &BTreeSet<&str>,
+    has_address: impl Fn(&str) -> bool,
+) -> Vec<ReportedChannel> {
     let mut channels = Vec::new();
     let state = node.store().snapshot();
-    let stored =
-        state.kv_entries_with_prefix(Table::Instance, "").filter(|(key, _)| is_selected(key));
-    for service in stored.filter_map(|(key, _)| key.service()).collect::<BTreeSet<_>>() {
+    let is_selected = |key: &KvKey| service_records::instance_ip(key).is_some_and(&has_address);
+    let mut services = BTreeSet::new();
+    for namespace in namespaces {
+        let prefix = format!("{namespace}{SEPARATOR}");
+        let stored = state.kv_entries_with_prefix(Table::Instance, &prefix).map(|(key, _)| key);
+        services.extend(stored.filter(|key| is_selected(key)).filter_map(KvKey::service));
+    }
+    for service in services {
         let used = ItemUse::new(0, ItemRelation::Registers, ItemStatus::Ok);
         let uses: Arc<[_]> = [(Arc::new(ReportedItem::new(ItemName::new(&service))), used)].into();
         let mut healthy = healthy_instances(node, &service);
         let addresses =
             service_records::instances(&state, &service).into_iter().map(|it| it.value.ip);
-        for address in addresses.collect::<BTreeSet<_>>() {
+        for address in addresses.filter(|it| has_address(it)).collect::<BTreeSet<_>>() {
             let mut channel = ClientChannel::new(
                 ChannelKind::Heartbeats,
                 ClientIdentity::new(&address, "", "", ""),

@@ -32,6 +32,12 @@ pub(crate) fn difference(requested: &str, existing: &str) -> Option<NameDifferen
     }
 }
 
+/// Returns whether a requested namespace is the display name or the misspelled ID of another one.
+pub(crate) fn means(requested: &str, id: &str, display_name: &str) -> bool {
+    display_name.eq_ignore_ascii_case(requested)
+        || difference(requested, id) == Some(NameDifference::Spelling)
+}
+
 /// Recognizes one missing, extra or wrong letter, or two swapped ones.
 fn typo(one: &str, other: &str) -> Option<NameDifference> {
     let mut names = [one, other].map(|name| name.to_lowercase().chars().collect::<Vec<_>>());

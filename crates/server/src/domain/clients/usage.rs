@@ -25,7 +25,7 @@ use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 
 use self::observation::Observation;
-pub(crate) use self::record::{ClientRead, ReadProtocol, ReadSource, ReadVersion};
+pub(crate) use self::record::{ClientRead, HTTP_READER, ReadProtocol, ReadSource, ReadVersion};
 use self::table::UsageTable;
 use self::unused::LatestUnused;
 use crate::platform::clock;
@@ -107,6 +107,17 @@ impl Usage {
         });
         self.configs.settle_listeners(clock::unix_ms());
         keys.iter().for_each(|key| self.record_listener(node, key));
+    }
+
+    /// Like [`Self::refresh_listeners`], for one config. Returns the number of its listeners.
+    fn refresh_listeners_of(&self, node: &Node, key: &GroupKey) -> usize {
+        self.configs.settle_listeners_of(key, clock::unix_ms());
+        let mut listeners = 0;
+        node.watch_index().listeners_of(key, &mut |_, _| listeners += 1);
+        if listeners > 0 {
+            self.record_listener(node, key);
+        }
+        listeners
     }
 
     /// Returns the period for which this node knows the last use of every config and service.

@@ -1,6 +1,5 @@
 //! Serves a client's read of a config, and records who holds which version.
 
-use parking_lot::Mutex;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::ClientLabels;
 use quorate_core::store::ResolvedConfig;
@@ -9,7 +8,7 @@ use quorate_raft::node::Node;
 
 use super::read_tracker::ReadTracker;
 use crate::auth::{Allowed, Read};
-use crate::domain::clients::model::facts::ChannelHistory;
+use crate::domain::clients::model::connection_history::ConnectionHistory;
 use crate::domain::clients::usage::{ReadSource, ReadVersion, Usage};
 
 /// A client that reads a config, and the records of its reads.
@@ -19,7 +18,7 @@ pub(crate) struct ConfigReader<'a> {
     pub(crate) tracker: &'a ReadTracker,
     /// `None` for the console and Quorate's own commands.
     pub(crate) source: Option<ReadSource<'a>>,
-    pub(crate) connection: Option<&'a Mutex<ChannelHistory>>,
+    pub(crate) connection: Option<&'a ConnectionHistory>,
 }
 
 impl ConfigReader<'_> {
@@ -43,7 +42,7 @@ impl ConfigReader<'_> {
             self.usage.record_read(key, source, version);
         }
         if let Some(history) = self.connection {
-            history.lock().read(key, version);
+            history.record_config(key, |it| it.read(key, version));
         }
     }
 }

@@ -30,7 +30,7 @@ use self::receipts::ReceiptQueue;
 use super::state::Naming;
 use super::unhealthy_cause::UnhealthyCause;
 use super::verdict::{LOSS_WINDOW_MS, Turnover};
-use crate::domain::clients::model::activity::HttpRegistrants;
+use crate::domain::clients::model::registrants::HttpRegistrants;
 use crate::domain::service_records;
 use crate::platform::{blocking, clock};
 

@@ -8,6 +8,7 @@
 use std::any::type_name;
 use std::collections::BTreeSet;
 use std::marker::PhantomData;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -135,6 +136,48 @@ pub(crate) struct ClientsParams {
     /// Limits [`ClientScope::ClosedReaders`] to the connections that closed within this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) closed_within_ms: Option<u64>,
+    /// Replaces the scope with a search for addresses. Release 0.8.0 ignores the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) selection: Option<ClientSelection>,
+    /// Limits [`ClientScope::All`] to some addresses, in place of `address_hash`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hosts: Option<ClientHosts>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) omits_logins: bool,
+}
+
+/// The clients whose addresses a node searches for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ClientSelection {
+    /// The clients that use a namespace, or may have meant to.
+    Namespace(String),
+    /// The clients that use a namespace that one of these globs matches, or misspell its ID.
+    Namespaces(BTreeSet<String>),
+    /// The clients whose application, user or registered service has this name.
+    Name(String),
+    /// Like `Name`, with a lowercase name filter.
+    NamePattern(String),
+    /// The channels whose address has this hash.
+    AddressHash(String),
+    /// No client. The node returns those of the logins that none of its connections has followed.
+    Logins(Vec<ClientLogin>),
+}
+
+/// The successful login of an SDK.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientLogin {
+    pub(crate) address: String,
+    /// A hash of the address, the user and the SDK's language.
+    pub(crate) key: u64,
+}
+
+/// The addresses to which a list of clients is limited.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClientHosts {
+    /// The addresses of the processes, in their standard spelling.
+    pub(crate) addresses: BTreeSet<String>,
+    /// Adds the connections from these addresses, whichever address they report.
+    pub(crate) sockets: BTreeSet<IpAddr>,
 }
 
 /// The parameters of [`PeerQuery::ClientMetrics`].

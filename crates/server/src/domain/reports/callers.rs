@@ -3,8 +3,9 @@
 //! Quorate sees lookups and not traffic: a caller is a client that requests a service's instances.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use quorate_core::ip;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
@@ -12,12 +13,18 @@ use serde::{Deserialize, Serialize};
 use crate::auth::{Allowed, Caller, Read};
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::frameworks::DUBBO_PROBE;
+use crate::domain::clients::model::facts::connection_id;
+use crate::domain::clients::model::selection::ClientSelector;
+use crate::domain::clients::model::sources::ClientSources;
+use crate::domain::clients::signature::NameProbe;
 use crate::domain::clients::usage::attribution::NamedReader;
 use crate::domain::clients::usage::observation::Observation;
-use crate::domain::clients::usage::{ClientRead, ReadProtocol};
-use crate::domain::clients::usage::{QUERY_TIMEOUT, Usage};
+use crate::domain::clients::usage::{ClientRead, QUERY_TIMEOUT, ReadProtocol};
 use crate::domain::discovery::subscribe::{Subscriber, Subscriptions};
-use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, UsageQuery};
+use crate::domain::operation::peer_query::{
+    ClientSelection, PeerMethod, PeerQuery, PeerResponses, UsageQuery,
+};
+use crate::domain::service_records;
 use crate::platform::clock;
 
 /// Returns the callers and dependencies of a service that a node has recorded.
@@ -73,35 +80,50 @@ fn belongs_to(read: &ClientRead, service: &ServiceKey, target: &ServiceKey) -> b
             && target.namespace() == service.namespace()
 }
 
+/// Returns the addresses at which the instances of a service run or have run. Blocking.
+pub(crate) fn instance_addresses(
+    sources: ClientSources<'_>,
+    service: &ServiceKey,
+) -> BTreeSet<String> {
+    let selection = ClientSelection::Name(service.name().to_owned());
+    let mut all = ClientSelector::new(sources, &selection).channel_addresses();
+    let listed = service_records::snapshot(sources.node, service).instances;
+    all.extend(listed.iter().map(|it| ip::canonical(&it.ip).into_owned()));
+    all
+}
+
 /// Returns this node's current and past lookups of a service and by its instances. Blocking.
 pub(crate) fn local_callers(
-    node: &Node,
-    usage: &Usage,
+    sources: ClientSources<'_>,
     subscriptions: &Subscriptions,
     service: &ServiceKey,
 ) -> NodeCallers {
+    let ClientSources { node, usage, connections, .. } = sources;
     let now_ms = clock::unix_ms();
     let publishers = node.naming().publishers(service);
     let own: HashSet<_> = publishers.iter().map(|(client, _)| client.as_str()).collect();
     let mut dependencies = BTreeMap::new();
-    let mut inspect = |target: &ServiceKey, read: &ClientRead| {
-        if target != service
-            && (own.contains(&*read.connection) || belongs_to(read, service, target))
-        {
-            let latest = dependencies.entry(target.clone()).or_insert(0);
-            *latest = read.last_ms.max(*latest);
-        }
-    };
-    usage.services.visit(0, &mut inspect);
-    let mut subscribed = HashMap::new();
-    for target in subscriptions.services() {
-        for subscriber in subscriptions.subscribers_of(&target) {
-            let lookup = ServiceLookup::subscription(subscriber, now_ms);
-            inspect(&target, &lookup.read);
-            if target == *service {
-                subscribed.insert(subscriber_key(&lookup.read), lookup);
+    let probe = NameProbe::new(own.iter().copied().chain([service.name()]));
+    usage.services.visit_selected(
+        0,
+        |_, it| probe.may_match(it),
+        |target, read| {
+            if own.contains(&*read.connection) || belongs_to(read, service, target) {
+                let latest = dependencies.entry(target.clone()).or_insert(0);
+                *latest = read.last_ms.max(*latest);
             }
-        }
+        },
+    );
+    let registrants = own.iter().filter_map(|id| connections.get(connection_id(id)));
+    let targets = registrants.flat_map(|it| it.subscribed).map(|(target, _)| target);
+    for target in targets.chain(subscriptions.of_application(service.namespace(), service.name())) {
+        dependencies.insert(target, now_ms);
+    }
+    dependencies.remove(service);
+    let mut subscribed = HashMap::new();
+    for subscriber in subscriptions.subscribers_of(service) {
+        let lookup = ServiceLookup::subscription(subscriber, now_ms);
+        subscribed.insert(subscriber_key(&lookup.read), lookup);
     }
     let record = usage.services.get(service);
     let mut callers = Vec::new();

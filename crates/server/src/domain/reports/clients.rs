@@ -36,18 +36,22 @@ pub(crate) use self::suggest::closest_match;
 use super::holdings::{self, Holder, HolderSurvey, RunningClients};
 use crate::auth::{Action, Area, Caller};
 pub use crate::domain::clients::finding::ClientFinding;
-use crate::domain::clients::item::ClientItemKind;
 pub(crate) use crate::domain::clients::item::{ItemName, ItemSuggestion};
 pub use crate::domain::clients::item::{ItemRelation, ItemStatus};
 use crate::domain::clients::model;
+use crate::domain::clients::model::listing::{ListReports, ListScope, ListTarget};
 use crate::domain::clients::model::report::NodeClients;
 use crate::domain::clients::model::survey::{
     ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
 };
 use crate::domain::operation::paging::ListSlice;
-use crate::domain::operation::peer_query::ClientScope;
 
 const MAX_CAUSES: usize = 100;
+/// About 150 times the CPU time that one client adds to a query.
+const REFRESH_MS_PER_CLIENT: u64 = 15;
+/// A shorter pause is not reported, because the console waits at least this long.
+const MIN_REFRESH_MS: u64 = 5000;
+const MAX_REFRESH_MS: u64 = 300_000;
 
 /// A page of clients, those with problems first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -72,6 +76,9 @@ pub struct ClientPage {
     /// All matching clients by name, those with problems first. Present with summary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applications: Option<Vec<ApplicationRow>>,
+    /// Time to wait before polling again. Present if the query has examined many clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refresh_after_ms: Option<u64>,
 }
 
 /// Returns a page of the matching clients. The rows have their items if `filter.client` is set.
@@ -80,11 +87,12 @@ pub(crate) async fn list(
     viewer: &Caller,
     filter: ClientFilter,
 ) -> Result<ClientPage, SurveyFailure> {
-    let Surveyed { summary, silent_nodes, is_cut, gaps } =
+    let Surveyed { summary, silent_nodes, is_cut, gaps, refresh_after_ms } =
         search(node, viewer, filter, |filter, _, groups, _| paginate(filter, groups)).await?;
     // A program that checks only `isCut` must not take an empty page for a complete one.
     let is_cut = is_cut || gaps.contains(&HoldingGap::Overloaded);
-    Ok(ClientPage { silent_nodes, is_cut, incomplete: gaps, ..summary.unwrap_or_default() })
+    let page = summary.unwrap_or_default();
+    Ok(ClientPage { silent_nodes, is_cut, incomplete: gaps, refresh_after_ms, ..page })
 }
 
 /// Returns the running processes of the matching clients. `filter.client` must be set.
@@ -109,7 +117,7 @@ async fn search<T: Send + 'static>(
     filter: ClientFilter,
     summarize: fn(&ClientFilter, &Caller, Vec<ClientGroup>, &[Holder<'_>]) -> T,
 ) -> Result<Surveyed<T>, SurveyFailure> {
-    let search_at = async |address_hash| {
+    let search_at = async |target| {
         let own_filter = filter.clone();
         let own_viewer = viewer.clone();
         let select = move |mut groups: Vec<ClientGroup>, holders: &[Holder<'_>]| {
@@ -117,18 +125,18 @@ async fn search<T: Send + 'static>(
             let is_found = !groups.is_empty();
             (summarize(&own_filter, &own_viewer, groups, holders), is_found)
         };
-        survey(node, viewer, SurveyScope { address_hash, client: filter.client.clone() }, select)
-            .await
+        survey(node, viewer, target, filter.client.clone(), select).await
     };
-    let address_hash = filter.address_hash();
+    let address = filter.address_target();
     // An application name can look like an ID or an address.
-    let may_be_name = address_hash.is_some() && !filter.client.is_empty();
-    let mut found = search_at(address_hash).await?;
+    let may_be_name = address.is_some() && !filter.client.is_empty();
+    let mut found = search_at(address.unwrap_or_else(|| filter.target(viewer))).await?;
     if may_be_name && matches!(found.summary, Some((_, false))) {
-        found = search_at(None).await?;
+        found = search_at(filter.target(viewer)).await?;
     }
-    let Surveyed { summary, silent_nodes, is_cut, gaps } = found;
-    Ok(Surveyed { summary: summary.map(|(summary, _)| summary), silent_nodes, is_cut, gaps })
+    let Surveyed { summary, silent_nodes, is_cut, gaps, refresh_after_ms } = found;
+    let summary = summary.map(|(summary, _)| summary);
+    Ok(Surveyed { summary, silent_nodes, is_cut, gaps, refresh_after_ms })
 }
 
 fn paginate(filter: &ClientFilter, groups: Vec<ClientGroup>) -> ClientPage {
@@ -179,25 +187,26 @@ pub(crate) async fn findings(
     namespace: Option<&str>,
 ) -> Result<ClientFindings, SurveyFailure> {
     let namespace = namespace.map(str::to_owned);
+    let filter = ClientFilter { namespace: namespace.clone(), ..ClientFilter::default() };
+    let target = filter.target(viewer);
     let summarize = move |mut groups: Vec<ClientGroup>, _: &[Holder<'_>]| {
         groups.retain(|it| namespace.as_ref().is_none_or(|id| filter::belongs_to(it, id)));
         (group_by_cause(&groups), group_by_credential(&groups))
     };
-    let Surveyed { summary, silent_nodes, is_cut, .. } =
-        survey(node, viewer, SurveyScope::default(), summarize).await?;
+    let Surveyed { summary, silent_nodes, is_cut, refresh_after_ms, .. } =
+        survey(node, viewer, target, String::new(), summarize).await?;
     let is_overloaded = summary.is_none();
     let (mut causes, credentials) = summary.unwrap_or_default();
     let is_cut = is_cut || causes.len() > MAX_CAUSES;
     causes.truncate(MAX_CAUSES);
-    Ok(ClientFindings { causes, credentials, silent_nodes, is_cut, is_overloaded })
-}
-
-#[derive(Default)]
-struct SurveyScope {
-    /// Selects the only address that the nodes report.
-    address_hash: Option<String>,
-    /// The [`ClientFilter::client`] whose holdings are needed, or empty.
-    client: String,
+    Ok(ClientFindings {
+        causes,
+        credentials,
+        silent_nodes,
+        is_cut,
+        is_overloaded,
+        refresh_after_ms,
+    })
 }
 
 struct Surveyed<T> {
@@ -206,38 +215,50 @@ struct Surveyed<T> {
     silent_nodes: usize,
     is_cut: bool,
     gaps: BTreeSet<HoldingGap>,
+    refresh_after_ms: Option<u64>,
 }
 
-/// Collects and diagnoses the clients of all nodes, and summarizes them on a blocking thread.
+/// Collects and diagnoses the clients of all nodes, and summarizes them on a blocking thread. `client`
+/// is the [`ClientFilter::client`] whose holdings are needed, or empty.
 async fn survey<T: Send + 'static>(
     node: &Node,
     viewer: &Caller,
-    SurveyScope { address_hash, client }: SurveyScope,
+    target: ListTarget,
+    client: String,
     summarize: impl FnOnce(Vec<ClientGroup>, &[Holder<'_>]) -> T + Send + 'static,
 ) -> Result<Surveyed<T>, SurveyFailure> {
-    let Some(survey) = ClientSurvey::enter(LIST_TIMEOUT).await else {
+    let sees_all = viewer.can_in_area(Area::Clients, Action::Read);
+    let scope = ListScope { target, has_logins: sees_all };
+    let Some((survey, listed)) = ClientSurvey::list(node, scope).await else {
         let gaps = [HoldingGap::Overloaded].into();
-        return Ok(Surveyed { summary: None, silent_nodes: 0, is_cut: false, gaps });
+        return Ok(Surveyed {
+            summary: None,
+            silent_nodes: 0,
+            is_cut: false,
+            gaps,
+            refresh_after_ms: None,
+        });
     };
-    let deadline = Some(Instant::now() + LIST_TIMEOUT);
-    let (mut reports, silent_nodes) =
-        model::reports(node, ClientScope::All, address_hash, deadline).await;
+    let ListReports { mut reports, silent_nodes, login_addresses } = listed;
     let is_cut = reports.iter().any(|it| it.is_cut);
     let mut changes = HarmfulChanges::default();
     changes.find_syntax_errors(node, &reports).await;
     let own_node = node.clone();
     let own_viewer = viewer.clone();
     let joined = survey.run(move |_| {
-        if own_viewer.can_in_area(Area::Clients, Action::Read) {
-            logins::add_failed(&mut reports, !is_cut && silent_nodes == 0);
+        if sees_all {
+            let is_complete = !is_cut && silent_nodes == 0;
+            logins::add_failed(&mut reports, |address| {
+                is_complete && login_addresses.as_ref().is_none_or(|all| all.contains(address))
+            });
         }
         changes.find_deletions(&own_node, &reports);
-        let missing_kinds = missing_kinds(&reports);
+        let missing = missing_items(&reports);
         let processes = model::processes(&own_node, reports);
         let addresses = filter::addresses_of(&client, &processes, &own_viewer);
-        (changes, missing_kinds, processes, addresses)
+        (changes, missing, processes, addresses)
     });
-    let (mut survey, (changes, missing_kinds, processes, addresses)) = joined.await?;
+    let (mut survey, (changes, missing, processes, addresses)) = joined.await?;
     let deadline = Instant::now() + LIST_TIMEOUT;
     let reports = survey.reports_at(node, &addresses, ReadHistory::Recorded, deadline).await;
     let node = node.clone();
@@ -245,27 +266,40 @@ async fn survey<T: Send + 'static>(
     let summarized = survey.run(move |gaps| {
         let running = RunningClients::new(&node, reports);
         let holders = running.holders(&node, |key| viewer.can(key, Action::Read), gaps);
-        let mut suggester = Suggester::load(&node, &viewer, &missing_kinds);
-        let credentials = CredentialIndex::load(&node, &viewer);
+        let mut suggester = Suggester::load(&node, &viewer, &missing);
+        let credentials = CredentialIndex::load(&node, &viewer, &processes);
         let mut groups =
             grouping::group(processes, &viewer, &changes, &credentials, &mut suggester);
         held_items::add(&mut groups, &holders);
-        if !viewer.can_in_area(Area::Clients, Action::Read) {
+        if !sees_all {
             groups.retain(|group| !group.items.is_empty());
         }
-        (summarize(groups, &holders), is_cut || suggester.is_cut)
+        let refresh_after_ms = refresh_after_ms(groups.len()).filter(|_| silent_nodes == 0);
+        (summarize(groups, &holders), is_cut || suggester.is_cut, refresh_after_ms)
     });
-    let (survey, (summary, is_cut)) = summarized.await?;
-    Ok(Surveyed { summary: Some(summary), silent_nodes, is_cut, gaps: survey.gaps })
+    let (survey, (summary, is_cut, refresh_after_ms)) = summarized.await?;
+    Ok(Surveyed {
+        summary: Some(summary),
+        silent_nodes,
+        is_cut,
+        gaps: survey.gaps,
+        refresh_after_ms,
+    })
 }
 
-/// Returns the kinds of the items that need a suggestion.
-fn missing_kinds(reports: &[NodeClients]) -> HashSet<ClientItemKind> {
-    let kinds = reports.iter().flat_map(|report| {
+/// Returns the pause with which polling a query of this many clients takes less than 1% of a core.
+fn refresh_after_ms(clients: usize) -> Option<u64> {
+    let pause_ms = (clients as u64).saturating_mul(REFRESH_MS_PER_CLIENT);
+    (pause_ms > MIN_REFRESH_MS).then_some(pause_ms.min(MAX_REFRESH_MS))
+}
+
+/// Returns the items that need a suggestion.
+fn missing_items(reports: &[NodeClients]) -> HashSet<ItemName> {
+    let names = reports.iter().flat_map(|report| {
         let uses = report.item_lists.iter().flatten();
         let missing =
             uses.filter(|it| matches!(it.status, ItemStatus::Absent | ItemStatus::Denied));
-        missing.filter_map(|used| Some(report.items.get(used.item)?.name.kind))
+        missing.filter_map(|used| Some(&report.items.get(used.item)?.name))
     });
-    kinds.collect()
+    names.collect::<HashSet<_>>().into_iter().cloned().collect()
 }

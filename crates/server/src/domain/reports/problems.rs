@@ -23,7 +23,7 @@ use crate::auth::{Action, Area, Caller};
 use crate::domain::cluster::health::{self, AlarmDetail, Quorum};
 use crate::domain::discovery::state::Naming;
 use crate::domain::integrations::Integrations;
-use crate::domain::reports::clients;
+use crate::domain::reports::clients::{self, ClientFindings};
 use crate::platform::clock;
 
 /// Time after which a check is reported as incomplete. The checks run concurrently.
@@ -40,6 +40,8 @@ pub(crate) struct ProblemQuery<'a> {
     /// Whether the viewer's permissions in cluster areas apply. While access control is not
     /// enforced, anyone has them, so the viewer must also be local or an administrator.
     pub(crate) is_trusted: bool,
+    /// Whether to diagnose the clients, which is the most expensive check.
+    pub(crate) has_clients: bool,
     pub(crate) serves_data: bool,
     pub(crate) has_scheduled_backups: bool,
 }
@@ -79,9 +81,16 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
         problems.extend(policies::check(&state, &owned_viewer, namespace.as_deref()));
         problems
     };
+    let check_clients = async {
+        if query.has_clients {
+            clients::findings(node, viewer, query.namespace).await
+        } else {
+            Ok(ClientFindings::default())
+        }
+    };
     let (services, findings, rollouts) = tokio::join!(
         timeout(CHECK_TIMEOUT, Box::pin(services::check(query))),
-        timeout(CHECK_TIMEOUT, clients::findings(node, viewer, query.namespace)),
+        timeout(CHECK_TIMEOUT, Box::pin(check_clients)),
         timeout(CHECK_TIMEOUT, spawn_blocking(check_rollouts))
     );
     match services {

@@ -36,13 +36,13 @@ export function ClientResults<Params extends ClientQuery>({
   children,
 }: ClientResultsProps<Params>): JSX.Element {
   const query = useQuery((signal) => findClients<Params>(params, signal), [JSON.stringify(params)]);
-  usePolling(POLL_INTERVAL_MS, query);
+  usePolling(query.data?.refreshAfterMs ?? POLL_INTERVAL_MS, query);
   return (
     <>
       <IncompleteResults unreachableNodes={query.data?.silentNodes ?? 0} />
       <GapWarning gaps={query.data?.incomplete} silentNodes={query.data?.silentNodes} />
       {query.data?.isCut && <Alert tone="warn">{t("clientsCut")}</Alert>}
-      <LoadState query={query}>{children}</LoadState>
+      <LoadState query={query}>{(list) => (list.total === 0 && list.silentNodes > 0 ? null : children(list))}</LoadState>
     </>
   );
 }

@@ -1,7 +1,7 @@
 // The overview's list of problems, which `quorate doctor` also prints.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 
 import { getProblems, type Problem, type ProblemReport } from "../../api/problems.ts";
 import { Badge } from "../../components/badge.tsx";
@@ -92,15 +92,31 @@ function Coverage({ report, isCurrent }: { report: ProblemReport; isCurrent: boo
   );
 }
 
-/** Loads and refreshes the problems of the selected namespace, or of all. */
-export function useProblems(): Query<ProblemReport> {
-  const query = useQuery((signal) => getProblems(scope.value, signal), [scope.value]);
+/**
+ * Loads and refreshes the problems of the selected namespace, or of all. The server can ask for a longer pause between
+ * two diagnoses of the clients. Their last problems are then added to the current ones of the other checks.
+ */
+export function useProblems(hasClients = false): Query<ProblemReport> {
+  const last = useMemo((): { dueMs: number; report?: ProblemReport } => ({ dueMs: 0 }), [scope.value]);
+  const load = async (signal: AbortSignal) => {
+    const isDue = hasClients && Date.now() >= last.dueMs;
+    const report = await getProblems(scope.value, isDue, signal);
+    if (isDue) {
+      last.dueMs = Date.now() + (report.refreshAfterMs ?? 0);
+      last.report = report;
+    } else if (last.report) {
+      report.problems.push(...last.report.problems.filter((it) => /^(clients|credential)$/u.test(it.subject.type)));
+      report.incomplete.push(...last.report.incomplete.filter((it) => it.checks.includes("clients")));
+    }
+    return report;
+  };
+  const query = useQuery(load, [scope.value]);
   usePolling(POLL_INTERVAL_MS, query);
   return query;
 }
 
 export function Problems(): JSX.Element {
-  const query = useProblems();
+  const query = useProblems(true);
   const [limit, setLimit] = useState(COLLAPSED_ROWS);
   const rows = [...Map.groupBy(query.data?.problems ?? [], rowKey)];
   return (

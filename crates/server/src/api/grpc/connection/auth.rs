@@ -65,8 +65,13 @@ impl Connection {
             if auth.caller.identity() != caller.identity() {
                 auth.permissions_version = None;
             }
+            let is_new_user = auth.caller.user() != caller.user();
             auth.expires_at = auth.expires_at.map(|_| caller.expires_at());
             auth.caller = caller.clone();
+            drop(auth);
+            if is_new_user {
+                self.record_identity();
+            }
         }
     }
 

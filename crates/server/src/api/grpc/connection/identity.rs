@@ -1,8 +1,10 @@
 //! The client behind a connection, as the model of applications needs it.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::{CloseReason, Connection};
+use crate::api::grpc::payload::truncate;
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::model::facts::{ChannelFacts, connection_id, credential_id};
 use crate::domain::clients::model::report::{ChannelKind, ClientChannel};
@@ -19,6 +21,21 @@ impl Connection {
         let application = self.application().unwrap_or_default();
         let caller = self.caller();
         ClientIdentity::new(&self.reported_address(), application, caller.identity().0, sdk)
+    }
+
+    /// Lets queries find the connection by its current user, application name and address.
+    pub(in crate::api::grpc) fn record_identity(&self) {
+        self.history.record_identity(&self.identity(), &self.peer.ip().to_string());
+    }
+
+    /// Records the application name in a request's headers.
+    pub(in crate::api::grpc) fn record_application(&self, headers: &BTreeMap<String, String>) {
+        if let Some(name) = headers.get("app")
+            && self.header_application.get().is_none()
+        {
+            self.header_application.get_or_init(|| truncate(name.clone()));
+            self.record_identity();
+        }
     }
 
     /// Describes the connection, unless it is not set up or its services have been removed.

@@ -352,6 +352,8 @@ mod tests {
     const IGNORABLE: &[ApiFeature] = &[
         // It only adds a record to the audit log.
         parameter("/quorate/v1/configs", "export"),
+        // It only saves a check whose problems the CLI does not read.
+        parameter("/quorate/v1/problems", "clients"),
     ];
 
     const fn parameter<'a>(route: &'a str, name: &'a str) -> ApiFeature<'a> {

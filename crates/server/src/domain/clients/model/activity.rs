@@ -10,17 +10,15 @@ use parking_lot::Mutex;
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
 use quorate_core::long_poll::PolledKey;
-use quorate_core::naming::{ChangeCause, ClientId, Instance, ServiceKey};
 use quorate_core::subscribe::AllWaiters;
 use quorate_core::watch::{ClientMd5, WaiterId};
 use quorate_raft::node::Node;
 
-use super::facts::{ChannelFacts, ChannelHistory, FactStore, credential_id, registrant_id};
+use super::facts::{ChannelFacts, ChannelHistory, FactSelector, FactStore, credential_id};
 use super::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, RECENT_REQUEST_MS,
 };
 use crate::auth::Caller;
-use crate::auth::records::is_credential_valid;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::finding::ClientFinding;
@@ -150,13 +148,13 @@ impl ClientActivity {
         }
     }
 
-    pub(super) fn closed(&self, now_ms: u64) -> Vec<Arc<ChannelFacts>> {
-        self.closed
-            .all(now_ms)
-            .into_iter()
-            .chain(self.closed_idle.all(now_ms))
-            .map(|(_, it)| it)
-            .collect()
+    pub(super) fn select_closed(
+        &self,
+        now_ms: u64,
+        select: FactSelector<'_>,
+    ) -> Vec<Arc<ChannelFacts>> {
+        let idle = self.closed_idle.select(now_ms, select);
+        self.closed.select(now_ms, select).into_iter().chain(idle).map(|(_, it)| it).collect()
     }
 
     pub(super) fn closed_connection(&self, id: u64) -> Option<Arc<ChannelFacts>> {
@@ -194,6 +192,25 @@ impl ClientActivity {
             ..ClientChannel::new(ChannelKind::HttpRequests, client, now_ms)
         };
         self.polls.insert(id, ChannelFacts { channel, history, ..ChannelFacts::default() });
+    }
+
+    /// Returns whether every held long poll has a record, so that the records can find it.
+    pub(super) fn has_all_polls(&self, now_ms: u64) -> bool {
+        self.polls.is_complete(now_ms)
+    }
+
+    /// Returns the selected long polls. Without a record of each, it returns all of them.
+    pub(super) fn select_polls(
+        &self,
+        node: &Node,
+        now_ms: u64,
+        select: FactSelector<'_>,
+    ) -> Vec<Arc<ChannelFacts>> {
+        if self.has_all_polls(now_ms) {
+            self.polls.select(now_ms, select).into_iter().map(|(_, it)| it).collect()
+        } else {
+            self.poll_channels(node, None).into_iter().map(Arc::new).collect()
+        }
     }
 
     /// Returns the held long polls, and as requests the last poll of each client that has none.
@@ -266,157 +283,19 @@ impl ClientActivity {
         history.configs.keys().fold(sender, |hash, key| hash ^ self.hasher.hash_one(key))
     }
 
-    /// Returns the recent contacts. An SDK's HTTP request stays relevant for longer, because a 1.x
-    /// client can read once and then only renew its login.
-    pub(super) fn contacts(&self) -> Vec<(Contact, ContactTimes)> {
+    /// Returns the selected recent contacts. An SDK's HTTP request stays relevant for longer, because a
+    /// 1.x client can read once and then only renew its login.
+    pub(super) fn contacts(
+        &self,
+        select: impl Fn(&Contact) -> bool,
+    ) -> Vec<(Contact, ContactTimes)> {
         let since_ms = clock::unix_ms().saturating_sub(LOGIN_WINDOW_MS);
         let contacts = self.contacts.lock();
         let relevant = contacts.iter().filter(|(Contact { kind, client }, times)| {
             times.last_ms >= since_ms
                 || *kind == ContactKind::HttpRequest && !sdk::language(&client.sdk).is_empty()
         });
-        relevant.map(|(contact, times)| (contact.clone(), *times)).collect()
+        let selected = relevant.filter(|(contact, _)| select(contact));
+        selected.map(|(contact, times)| (contact.clone(), *times)).collect()
     }
-}
-
-/// The senders and the ends of the instances that are registered over HTTP.
-#[derive(Debug, Default)]
-pub(crate) struct HttpRegistrants(FactStore<16>);
-
-/// Returns the channel of an instance whose sender is unknown.
-fn instance_channel(id: u64, service: &ServiceKey, ip: &str) -> ChannelFacts {
-    let channel =
-        ClientChannel::new(ChannelKind::Heartbeats, ClientIdentity::new(ip, "", "", ""), 0);
-    let channel = ClientChannel { id, omits_name: true, ..channel };
-    ChannelFacts { channel, registered: vec![service.clone()], ..ChannelFacts::default() }
-}
-
-impl HttpRegistrants {
-    /// Records a registration, a deregistration, or that heartbeats have expired, been denied or resumed.
-    pub(crate) fn record(
-        &self,
-        service: &ServiceKey,
-        (ip, port): (&str, u16),
-        cause: ChangeCause,
-        sender: Option<(ClientIdentity, &Caller)>,
-    ) {
-        let id = registrant_id(&ClientId::for_address(ip, port), service);
-        let now_ms = clock::unix_ms();
-        let earlier = self.0.get(id).filter(|_| cause != ChangeCause::ClientRequest);
-        let mut facts =
-            earlier.map_or_else(|| instance_channel(id, service, ip), Arc::unwrap_or_clone);
-        let channel = &mut facts.channel;
-        if let Some((mut sender, caller)) =
-            sender.filter(|(it, _)| channel.opened_ms == 0 && !sdk::is_operator_tool(&it.sdk))
-        {
-            channel.source =
-                Some(std::mem::replace(&mut sender.address, channel.identity.address.clone()));
-            channel.identity = sender;
-            channel.credential = Some(credential_id(caller.identity().1));
-            facts.credential = caller.local_credential().map(Box::from);
-        }
-        channel.last_ms = now_ms;
-        channel.is_revoked = cause == ChangeCause::PermissionRevoked;
-        channel.is_moved = channel.is_revoked;
-        if cause == ChangeCause::ClientRequest {
-            channel.opened_ms = now_ms;
-        } else {
-            channel.closed_ms = channel
-                .closed_ms
-                .or(Some(now_ms))
-                .filter(|_| cause != ChangeCause::HeartbeatResumed);
-        }
-        if cause == ChangeCause::Deregistered {
-            facts.history.deregister(service);
-        }
-        self.0.insert(id, facts);
-    }
-
-    /// Returns whether the credential that registered an instance is no longer valid, so that its
-    /// heartbeats are denied.
-    pub(crate) fn is_revoked(
-        &self,
-        node: &Node,
-        service: &ServiceKey,
-        (ip, port): (&str, u16),
-    ) -> bool {
-        let facts = self.0.get(registrant_id(&ClientId::for_address(ip, port), service));
-        let Some(ChannelFacts { channel, credential: Some(id), .. }) = facts.as_deref() else {
-            return false;
-        };
-        let user = &channel.identity.user;
-        !node.store().with_state(|state| is_credential_valid(state, user, id, clock::unix_ms()))
-    }
-
-    pub(super) fn get(&self, id: u64) -> Option<Arc<ChannelFacts>> {
-        self.0.get(id)
-    }
-
-    /// Returns the instances that this node owns, and those whose end it has seen.
-    pub(super) fn channels(&self, node: &Node, now_ms: u64) -> impl Iterator<Item = ChannelFacts> {
-        let local_set = node.naming().local_set();
-        let is_owned = |client: &ClientId, set| set == local_set && client.uses_heartbeats();
-        let owned = node.naming().published_by(is_owned).into_iter();
-        let owned = owned.map(|(client, _, service, instances)| OwnedInstance {
-            client,
-            service,
-            instances,
-        });
-        merge(self.0.all(now_ms), owned.collect(), now_ms)
-    }
-
-    /// Like [`Self::channels`], for the recorded instances and senders at these addresses.
-    pub(super) fn channels_at(
-        &self,
-        node: &Node,
-        addresses: &BTreeSet<String>,
-        now_ms: u64,
-    ) -> impl Iterator<Item = ChannelFacts> + use<> {
-        let registry = node.naming();
-        let recorded = self.0.at(addresses, now_ms);
-        let ids: HashSet<_> = recorded.iter().map(|(id, _)| *id).collect();
-        let services: BTreeSet<_> = recorded.iter().flat_map(|(_, it)| &it.registered).collect();
-        let mut owned = Vec::new();
-        for service in services {
-            for (client, instances) in registry.publishers(service) {
-                if ids.contains(&registrant_id(&client, service))
-                    && registry.owner_set(service, &client) == Some(registry.local_set())
-                {
-                    owned.push(OwnedInstance { client, service: service.clone(), instances });
-                }
-            }
-        }
-        merge(recorded, owned, now_ms)
-    }
-}
-
-/// The registry's record of an HTTP instance that this node owns.
-struct OwnedInstance {
-    client: ClientId,
-    service: ServiceKey,
-    instances: Arc<[Instance]>,
-}
-
-/// Returns the channels of the owned instances, and the other recorded channels that have ended.
-fn merge(
-    recorded: Vec<(u64, Arc<ChannelFacts>)>,
-    owned: Vec<OwnedInstance>,
-    now_ms: u64,
-) -> impl Iterator<Item = ChannelFacts> {
-    let mut recorded: HashMap<_, _> = recorded.into_iter().collect();
-    let mut all = Vec::new();
-    for OwnedInstance { client, service, instances } in owned {
-        let Some(instance) = instances.first() else { continue };
-        let id = registrant_id(&client, &service);
-        let known = recorded.remove(&id).map(Arc::unwrap_or_clone);
-        let mut facts = known.unwrap_or_else(|| instance_channel(id, &service, &instance.ip));
-        if instance.healthy {
-            facts.channel.closed_ms = None;
-            facts.channel.last_ms = now_ms;
-            facts.history.deregistered.clear();
-        }
-        all.push(facts);
-    }
-    let ended = recorded.into_values().filter(|it| it.channel.closed_ms.is_some());
-    all.into_iter().chain(ended.map(Arc::unwrap_or_clone))
 }

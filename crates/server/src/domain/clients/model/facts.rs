@@ -18,6 +18,7 @@ use self::unconfirmed::UnconfirmedRead;
 use super::address_index::AddressIndex;
 use super::report::{ChannelKind, ClientChannel, HeldVersion};
 use crate::codec::fast_hash::FastHash;
+use crate::domain::clients::signature::ChannelSignature;
 use crate::domain::clients::usage::ReadVersion;
 use crate::platform::clock;
 
@@ -157,6 +158,20 @@ impl ChannelFacts {
         configs.chain(services.map(|(it, more)| (it.namespace(), it.as_str().len() + more)))
     }
 
+    fn signature(&self) -> ChannelSignature {
+        let mut signature = ChannelSignature::default();
+        signature.names.add(&self.channel.identity.application);
+        signature.names.add(&self.channel.identity.user);
+        for key in self.history.configs.keys() {
+            signature.add_item(key.namespace(), key.data_id());
+        }
+        let registered = self.registered.iter().chain(&self.history.deregistered);
+        for key in registered.chain(self.subscribed.iter().map(|it| &it.0)) {
+            signature.add_item(key.namespace(), key.name());
+        }
+        signature
+    }
+
     fn is_expired(&self, now_ms: u64) -> bool {
         let is_registered = self.channel.kind == ChannelKind::Heartbeats && self.channel.is_open();
         !is_registered && self.channel.last_ms + RETENTION_MS < now_ms
@@ -169,16 +184,21 @@ impl ChannelFacts {
     }
 }
 
+/// Selects stored facts, under their lock. Reading only the signature is much faster.
+pub(super) type FactSelector<'a> = &'a dyn Fn(&ChannelSignature, &ChannelFacts) -> bool;
+
 #[derive(Debug, Default)]
 struct StoredFacts {
-    records: HashMap<u64, Arc<ChannelFacts>>,
+    records: HashMap<u64, (Arc<ChannelFacts>, ChannelSignature)>,
+    /// The latest activity of a record that the size limit has removed.
+    evicted_ms: Option<u64>,
     index: AddressIndex,
     bytes: usize,
 }
 
 impl StoredFacts {
     fn remove(&mut self, id: u64) {
-        if let Some(facts) = self.records.remove(&id) {
+        if let Some((facts, _)) = self.records.remove(&id) {
             self.bytes -= facts.bytes();
             facts.channel.host_addresses().for_each(|address| self.index.remove(address, id));
         }
@@ -192,32 +212,49 @@ pub(crate) struct FactStore<const MIB: usize>(Mutex<StoredFacts>);
 
 impl<const MIB: usize> FactStore<MIB> {
     pub(super) fn get(&self, id: u64) -> Option<Arc<ChannelFacts>> {
-        self.0.lock().records.get(&id).cloned()
+        self.0.lock().records.get(&id).map(|(facts, _)| Arc::clone(facts))
     }
 
     pub(super) fn insert(&self, id: u64, facts: ChannelFacts) {
+        let signature = facts.signature();
         let mut stored = self.0.lock();
         stored.remove(id);
         stored.bytes += facts.bytes();
         facts.channel.host_addresses().for_each(|address| stored.index.insert(address, id));
-        stored.records.insert(id, Arc::new(facts));
+        stored.records.insert(id, (Arc::new(facts), signature));
         if stored.bytes <= MIB << 20 {
             return;
         }
-        let mut all: Vec<_> = stored.records.iter().map(|(id, it)| (*id, &**it)).collect();
+        let mut all: Vec<_> = stored.records.iter().map(|(id, (it, _))| (*id, &**it)).collect();
         all.sort_unstable_by_key(|(_, it)| Reverse(it.channel.last_ms));
         sort_by_share(&mut all, |it| (&it.channel.identity.user, it.items().next().map(|it| it.0)));
         sort_by_share(&mut all, |it| &it.channel.identity.user);
         let mut ids: Vec<_> = all.into_iter().map(|(id, _)| id).collect();
         while let Some(id) = ids.pop().filter(|_| stored.bytes > (MIB << 20) / 4 * 3) {
+            let last_ms = stored.records.get(&id).map(|(it, _)| it.channel.last_ms);
+            stored.evicted_ms = stored.evicted_ms.max(last_ms);
             stored.remove(id);
         }
     }
 
-    /// Removes the expired records, and returns the others.
+    /// Returns whether the size limit has removed no record that would still be current.
+    pub(super) fn is_complete(&self, now_ms: u64) -> bool {
+        self.0.lock().evicted_ms.is_none_or(|ms| ms + RETENTION_MS < now_ms)
+    }
+
     pub(super) fn all(&self, now_ms: u64) -> Vec<(u64, Arc<ChannelFacts>)> {
+        self.select(now_ms, &|_, _| true)
+    }
+
+    /// Returns the selected records, and removes those of them that have expired.
+    pub(super) fn select(
+        &self,
+        now_ms: u64,
+        select: FactSelector<'_>,
+    ) -> Vec<(u64, Arc<ChannelFacts>)> {
         let mut stored = self.0.lock();
-        let all = stored.records.iter().map(|(id, it)| (*id, Arc::clone(it)));
+        let all = stored.records.iter().filter(|(_, (it, signature))| select(signature, it));
+        let all = all.map(|(id, (it, _))| (*id, Arc::clone(it)));
         let (expired, current): (Vec<_>, _) = all.partition(|(_, it)| it.is_expired(now_ms));
         expired.into_iter().for_each(|(id, _)| stored.remove(id));
         current
@@ -231,7 +268,7 @@ impl<const MIB: usize> FactStore<MIB> {
     ) -> Vec<(u64, Arc<ChannelFacts>)> {
         let stored = self.0.lock();
         let ids = stored.index.ids(addresses).into_iter();
-        let found = ids.filter_map(|id| Some((id, Arc::clone(stored.records.get(&id)?))));
+        let found = ids.filter_map(|id| Some((id, Arc::clone(&stored.records.get(&id)?.0))));
         found.filter(|(_, it)| !it.is_expired(now_ms)).collect()
     }
 }
@@ -273,6 +310,7 @@ mod tests {
         (5000..10_000).for_each(|id| insert(id, "pay", "test"));
         assert!((0..100).chain([4999, 9999]).all(|id| store.get(id).is_some()));
         assert!(store.0.lock().bytes <= 1 << 20);
+        assert!(!store.is_complete(RETENTION_MS) && store.is_complete(RETENTION_MS + 10_000));
         assert!(store.all(RETENTION_MS + 10_000).is_empty());
         assert_eq!(store.0.lock().bytes, 0);
         assert!(store.0.lock().index.ids(&[String::new()].into()).is_empty());

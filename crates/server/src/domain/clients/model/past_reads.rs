@@ -11,13 +11,16 @@ use super::process::{ClientProcess, ReportedChannel};
 use super::report::{PastRead, PastReader, PastReads};
 use crate::domain::clients::item::ItemName;
 use crate::domain::clients::sdk;
+use crate::domain::clients::signature::{NameBits, NameProbe};
 use crate::domain::clients::usage::{ReadProtocol, Usage};
 
 /// Returns this node's recorded reads from some addresses. The usage table bounds their size.
 /// Blocking.
 pub(super) fn select(usage: &Usage, addresses: &BTreeSet<String>) -> Vec<PastReads> {
     let mut all = HashMap::<_, Vec<_>>::new();
-    usage.configs.visit(0, |key, read| {
+    let probe = NameProbe::new(addresses);
+    let has_address = |_: &GroupKey, readers: &NameBits| probe.may_match(readers);
+    usage.configs.visit_selected(0, has_address, |key, read| {
         if !addresses.contains(&*ip::canonical(&read.client.address)) {
             return;
         }

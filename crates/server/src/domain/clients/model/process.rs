@@ -48,7 +48,7 @@ impl ReportedChannel {
     }
 
     /// Iterates over the services that it registers or has registered.
-    pub(super) fn services(&self) -> impl Iterator<Item = &ItemName> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = &ItemName> {
         self.allowed().filter(|it| it.1.relation == ItemRelation::Registers).map(|it| it.0)
     }
 }

@@ -11,6 +11,7 @@ use crate::domain::clients::application::RegisteredInstance;
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::finding::ClientFinding;
 use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::operation::peer_query::ClientLogin;
 
 /// Time for which a request keeps a client without a connection listed. It covers the longest
 /// restart delay of a crashing Kubernetes pod.
@@ -18,7 +19,7 @@ pub(crate) const RECENT_REQUEST_MS: u64 = 5 * 60_000;
 /// Number of characters of a [`short_hash`].
 pub(crate) const HASH_CHARS: usize = 8;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct NodeClients {
     /// The node's HTTP address.
     pub(crate) node: String,
@@ -36,16 +37,20 @@ pub(crate) struct NodeClients {
     /// `None` unless the query asks for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) past_reads: Option<Vec<PastReads>>,
+    /// The selected logins that none of the node's connections has followed. `None` unless the node has
+    /// applied a selection, which release 0.8.0 does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unconnected_logins: Option<Vec<ClientLogin>>,
 }
 
 /// The configs that one client has read, according to the usage records.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PastReads {
     pub(super) reader: PastReader,
     pub(super) reads: Vec<PastRead>,
 }
 
-#[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct PastReader {
     pub(super) client: ClientIdentity,
     pub(super) is_grpc: bool,
@@ -54,7 +59,7 @@ pub(super) struct PastReader {
     pub(super) services: Vec<ServiceKey>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PastRead {
     /// The stored form of the config's key.
     pub(crate) config: String,
@@ -88,7 +93,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReportedItem {
     pub(crate) name: ItemName,
     pub(crate) down_since_ms: Option<u64>,

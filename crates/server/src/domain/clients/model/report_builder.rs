@@ -22,6 +22,7 @@ use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::finding::ClientFinding;
 use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus};
 use crate::domain::clients::sdk;
+use crate::domain::clients::signature::NameProbe;
 use crate::domain::clients::usage::{ClientRead, ReadProtocol, ReadVersion};
 use crate::domain::service_records;
 use crate::platform::clock;
@@ -152,8 +153,7 @@ impl<'a> ReportBuilder<'a> {
     }
 
     pub(super) fn add_contacts(&mut self, has_address: &dyn Fn(&str) -> bool) {
-        let mut contacts = self.sources.activity.contacts();
-        contacts.retain(|(it, _)| has_address(&it.client.address));
+        let contacts = self.sources.activity.contacts(|it| has_address(&it.client.address));
         let sizes = contacts.iter().map(|(it, _)| 2 * ENTRY_BYTES + it.client.bytes());
         self.bytes += sizes.sum::<usize>();
         self.report.contacts = contacts;
@@ -346,10 +346,12 @@ impl<'a> ReportBuilder<'a> {
     }
 
     /// Adds the recent lookups and HTTP reads. The sender of a DNS query is only a resolver.
-    /// With `only`, adds only the reads of these configs, and visits no other record.
+    /// `probe` has the selected addresses. With `only`, adds only the reads of these configs, and visits
+    /// no other record.
     pub(super) fn add_reads(
         &mut self,
         has_address: &dyn Fn(&str) -> bool,
+        probe: &NameProbe,
         only: Option<&BTreeSet<GroupKey>>,
     ) {
         let ClientSources { usage, activity, .. } = self.sources;
@@ -374,12 +376,17 @@ impl<'a> ReportBuilder<'a> {
         if let Some(keys) = only {
             keys.iter().for_each(|key| usage.configs.visit_one(key, since_ms, &mut add_config));
         } else {
-            usage.configs.visit(since_ms, add_config);
-            usage.services.visit(since_ms, |key, read| {
-                let lookup = || (key.clone(), read.clusters.as_str().into());
-                services
-                    .extend(sender(read).map(|it| (it, lookup(), [read.first_ms, read.last_ms])));
-            });
+            usage.configs.visit_selected(since_ms, |_, it| probe.may_match(it), add_config);
+            usage.services.visit_selected(
+                since_ms,
+                |_, it| probe.may_match(it),
+                |key, read| {
+                    let lookup = || (key.clone(), read.clusters.as_str().into());
+                    services.extend(
+                        sender(read).map(|it| (it, lookup(), [read.first_ms, read.last_ms])),
+                    );
+                },
+            );
         }
         for (sender, key, read) in configs {
             let md5 = read.md5.map(|it| it.0);
@@ -403,6 +410,7 @@ impl<'a> ReportBuilder<'a> {
 
     pub(super) fn add_denials(
         &mut self,
+        mut denials: Vec<(ClientDenial, u64)>,
         channels: &[ChannelFacts],
         has_address: &dyn Fn(&str) -> bool,
     ) {
@@ -412,7 +420,6 @@ impl<'a> ReportBuilder<'a> {
             .filter_map(|it| Some(((it.socket?.ip(), Some(it.socket?.port())), &it.channel)));
         let sockets: HashMap<_, _> = sockets.collect();
         let mut seen = HashSet::new();
-        let mut denials = self.sources.auth.unresolved_denials();
         denials.sort_by_key(|(it, _)| !sockets.contains_key(&(it.address, it.port)));
         for (
             ClientDenial { address, application, user, sdk: agent, port, key, action, .. },

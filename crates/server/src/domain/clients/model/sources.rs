@@ -1,30 +1,36 @@
 //! The parts of a node that know about its clients.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 
-use super::activity::{ClientActivity, HttpRegistrants};
-use super::facts::{ChannelFacts, ChannelHistory};
+use super::activity::ClientActivity;
+use super::facts::ChannelFacts;
+use super::registrants::HttpRegistrants;
 use crate::auth::Auth;
+use crate::domain::clients::signature::ChannelSignature;
 use crate::domain::clients::usage::Usage;
 
-/// Selects a channel by its reported and socket addresses, and its history.
-pub(crate) type ChannelSelector<'a> = &'a dyn Fn([&str; 2], &ChannelHistory) -> bool;
+/// Selects a connection by its signature and its socket address.
+pub(crate) type ChannelSelector<'a> = &'a dyn Fn(&ChannelSignature, SocketAddr) -> bool;
 
 /// Copies the facts of one connection at a time, because those of all take as much memory as the
 /// connections themselves. It omits a connection that has closed before its turn.
-pub(crate) type OpenConnections = Box<dyn Iterator<Item = ChannelFacts>>;
+pub(crate) type OpenConnections<'a> = Box<dyn Iterator<Item = ChannelFacts> + 'a>;
 
 /// The open gRPC connections.
 pub(crate) trait ConnectionSource {
-    /// Visits all connections, and returns the selected ones.
-    fn select(&self, select: ChannelSelector<'_>) -> OpenConnections;
+    /// Returns the selected connections. It asks `select` again before it copies each of them, so that
+    /// a selector can learn from the earlier ones.
+    fn select<'a>(&self, select: ChannelSelector<'a>) -> OpenConnections<'a>;
     /// Returns the connections that report one of these addresses, without visiting the others.
-    fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections;
-    /// Returns the reported address of the connection with a channel ID.
-    fn address_of(&self, id: u64) -> Option<String>;
+    fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections<'static>;
+    /// Returns the connection with a channel ID.
+    fn get(&self, id: u64) -> Option<ChannelFacts>;
+    /// Returns the keys of the logins that the connections can have followed.
+    fn login_keys(&self) -> Vec<u64>;
 }
 
 #[derive(Clone, Copy)]
@@ -38,4 +44,6 @@ pub(crate) struct ClientSources<'a> {
     /// Returns the start of a service's outage.
     pub(crate) down_since: &'a dyn Fn(&ServiceKey) -> Option<u64>,
     pub(crate) is_deleted: &'a dyn Fn(&ServiceKey) -> bool,
+    /// Returns the services of a namespace.
+    pub(crate) services_in: &'a dyn Fn(&str) -> BTreeSet<ServiceKey>,
 }

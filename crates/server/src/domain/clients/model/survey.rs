@@ -8,20 +8,25 @@ use std::time::Duration;
 
 use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
+use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
+use super::listing::{self, ListReports, ListScope};
 use super::report::NodeClients;
+use super::shared_rounds::SharedRounds;
 use super::{query_reports, users_of};
 use crate::domain::operation::peer_query::{ClientScope, ClientsParams};
-use crate::platform::fair_queue::{FairQueue, QueueSize};
+use crate::platform::fair_queue::{FairQueue, QueueSize, QueueTurn};
 use crate::platform::request_tenant;
 
 /// The queue is global because the memory that it protects belongs to the process.
 pub(crate) static SURVEY_QUEUE: LazyLock<FairQueue> =
     LazyLock::new(|| FairQueue::new("client queries", QueueSize { slots: 4, places: 256 }));
+
+/// The lists that wait for a slot. Their reports are the same for every viewer.
+static LIST_ROUNDS: SharedRounds<(NodeId, ListScope), ListReports> = SharedRounds::new();
 
 /// The time that a list of clients waits for a slot, and then for each round of reports.
 pub(crate) const LIST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -57,7 +62,7 @@ pub(crate) struct SurveyFailure;
 /// A running query.
 #[derive(Debug)]
 pub(crate) struct ClientSurvey {
-    _slot: OwnedSemaphorePermit,
+    _slot: QueueTurn,
     pub(crate) gaps: BTreeSet<HoldingGap>,
 }
 
@@ -65,8 +70,21 @@ impl ClientSurvey {
     /// Waits for a slot. Returns `None` after `max_wait`, or at once if the queue is full.
     pub(crate) async fn enter(max_wait: Duration) -> Option<Self> {
         let job = QueueSize { slots: 1, places: 1 };
-        let slot = SURVEY_QUEUE.enter(request_tenant::current, job, Instant::now() + max_wait);
+        let slot = SURVEY_QUEUE.enter_leaving_slot(
+            request_tenant::current(),
+            job,
+            Instant::now() + max_wait,
+        );
         Some(Self { _slot: slot.await?, gaps: BTreeSet::new() })
+    }
+
+    /// Waits for a slot, and collects the reports for a list. The requests that wait for the same list
+    /// get the reports that the first of them collects.
+    pub(crate) async fn list(node: &Node, scope: ListScope) -> Option<(Self, ListReports)> {
+        let ticket = LIST_ROUNDS.join((node.id(), scope.clone()));
+        let survey = Self::enter(LIST_TIMEOUT).await?;
+        let reports = ticket.result(Box::pin(listing::collect(node, &scope, LIST_TIMEOUT))).await;
+        Some((survey, reports))
     }
 
     /// Returns the addresses at which one of the configs is or was in use.

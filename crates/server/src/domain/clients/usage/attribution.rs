@@ -1,15 +1,17 @@
 //! Copies each reader's services from the model into its record, which outlives the model's facts.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::ip;
+use quorate_core::key::GroupKey;
 use quorate_core::naming::ServiceKey;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Usage;
 use super::record::{ClientRead, ReadProtocol};
@@ -20,6 +22,7 @@ use crate::domain::clients::model::facts::connection_id;
 use crate::domain::clients::model::process::ClientProcess;
 use crate::domain::clients::model::processes_at;
 use crate::domain::clients::model::report::RECENT_REQUEST_MS;
+use crate::domain::clients::signature::NameProbe;
 use crate::platform::{blocking, clock};
 
 /// Maximum number of services that are recorded for one client.
@@ -29,26 +32,84 @@ const MAX_ADDRESSES: usize = 2000;
 /// It is well below the timeout of the query that waits for the update.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The readers that a query is about to report.
+pub(crate) enum ReaderScope {
+    Configs(Vec<GroupKey>),
+    /// The callers of a service, and the lookups from the addresses of its instances.
+    Service(ServiceKey, BTreeSet<String>),
+}
+
+/// Returns the address of a reader that lacks its services. A name suffices for the reader of a config.
+fn unattributed(read: &ClientRead, is_config: bool) -> Option<String> {
+    let is_needed = read.services.is_empty() && (!is_config || read.client.application.is_empty());
+    is_needed.then(|| read.client.address.clone())
+}
+
 /// Updates the readers at the addresses where one has no services, and first read after `since_ms`.
 /// Returns the time for which a background task waits before the next update.
-pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) -> Duration {
-    static UPDATES: Semaphore = Semaphore::const_new(2);
-    // The running updates do the same work.
-    let Ok(_permit) = UPDATES.try_acquire() else { return Duration::ZERO };
+pub(super) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) -> Duration {
     let records = Arc::clone(usage);
-    let usage = Arc::clone(usage);
     let addresses = blocking::run(move || {
         let mut all = HashSet::new();
-        let mut add = |read: &ClientRead, is_needed: bool| {
-            if is_needed && read.services.is_empty() && read.first_ms >= since_ms {
-                all.insert(read.client.address.clone());
+        let mut add = |read: &ClientRead, is_config: bool| {
+            if read.first_ms >= since_ms {
+                all.extend(unattributed(read, is_config));
             }
         };
-        records.configs.visit(since_ms, |_, it| add(it, it.client.application.is_empty()));
-        records.services.visit(since_ms, |_, it| add(it, true));
-        all.into_iter().take(MAX_ADDRESSES).collect()
+        records.configs.visit(since_ms, |_, it| add(it, true));
+        records.services.visit(since_ms, |_, it| add(it, false));
+        all
     });
-    let survey = processes_at(node, addresses.await, Instant::now() + PEER_TIMEOUT).await;
+    update_at(node, usage, addresses.await, since_ms).await
+}
+
+/// Updates the readers in a scope that have no services. A busy node leaves that to the next update.
+pub(crate) async fn update_for_query(node: &Node, usage: &Arc<Usage>, scope: ReaderScope) {
+    static UPDATES: Semaphore = Semaphore::const_new(2);
+    let Ok(_permit) = timeout(PEER_TIMEOUT / 2, UPDATES.acquire()).await else { return };
+    let records = Arc::clone(usage);
+    let addresses = blocking::run(move || {
+        let mut all = HashSet::new();
+        match scope {
+            ReaderScope::Configs(keys) => {
+                for key in &keys {
+                    let record = records.configs.get(key);
+                    all.extend(record.reads().filter_map(|it| unattributed(it, true)));
+                }
+            }
+            ReaderScope::Service(key, own) => {
+                let record = records.services.get(&key);
+                all.extend(record.reads().filter_map(|it| unattributed(it, false)));
+                let probe = NameProbe::new(&own);
+                records.services.visit_selected(
+                    0,
+                    |_, it| probe.may_match(it),
+                    |_, read| {
+                        if own.contains(&*ip::canonical(&read.client.address)) {
+                            all.extend(unattributed(read, false));
+                        }
+                    },
+                );
+            }
+        }
+        all
+    });
+    update_at(node, usage, addresses.await, 0).await;
+}
+
+async fn update_at(
+    node: &Node,
+    usage: &Arc<Usage>,
+    addresses: HashSet<String>,
+    since_ms: u64,
+) -> Duration {
+    if addresses.is_empty() {
+        return Duration::ZERO;
+    }
+    let addresses: BTreeSet<_> = addresses.into_iter().take(MAX_ADDRESSES).collect();
+    let probe = NameProbe::new(addresses.iter().map(|it| ip::canonical(it)));
+    let usage = Arc::clone(usage);
+    let survey = processes_at(node, addresses, Instant::now() + PEER_TIMEOUT).await;
     let pause = survey.pause();
     let mut processes = survey.processes;
     blocking::run(move || {
@@ -86,8 +147,16 @@ pub(crate) async fn update(node: &Node, usage: &Arc<Usage>, since_ms: u64) -> Du
                 read.services = own.iter().take(MAX_SERVICES).cloned().collect();
             }
         };
-        usage.configs.visit_mut(since_ms, |key, read| set(&|| ItemName::new(key), read));
-        usage.services.visit_mut(since_ms, |key, read| set(&|| ItemName::new(key), read));
+        usage.configs.visit_mut(
+            since_ms,
+            |_, it| probe.may_match(it),
+            |key, read| set(&|| ItemName::new(key), read),
+        );
+        usage.services.visit_mut(
+            since_ms,
+            |_, it| probe.may_match(it),
+            |key, read| set(&|| ItemName::new(key), read),
+        );
     })
     .await;
     pause

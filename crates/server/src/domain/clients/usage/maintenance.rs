@@ -21,6 +21,7 @@ use super::attribution;
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
 use super::table::UsageTable;
+use crate::domain::clients::signature::NameBits;
 use crate::platform::blocking;
 use crate::platform::clock;
 
@@ -177,7 +178,8 @@ impl UsageFile {
         let now_ms = clock::unix_ms();
         self.usage.refresh_listeners(&self.node);
         let subscribed = (self.subscribers)();
-        self.usage.services.visit_mut(0, |service, read| {
+        let is_subscribed = |service: &ServiceKey, _: &NameBits| subscribed.contains_key(service);
+        self.usage.services.visit_mut(0, is_subscribed, |service, read| {
             if subscribed.get(service).is_some_and(|clients| clients.contains(&read.connection)) {
                 read.last_ms = now_ms;
             }

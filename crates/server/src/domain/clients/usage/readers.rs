@@ -42,11 +42,9 @@ pub(crate) fn local_readers(
     keys: &[GroupKey],
     limit: usize,
 ) -> NodeReaders {
-    usage.refresh_listeners(node);
     let describe = |key| {
-        let mut listeners = 0;
+        let listeners = usage.refresh_listeners_of(node, key);
         let mut record = usage.configs.get(key);
-        node.watch_index().listeners_of(key, &mut |_, _| listeners += 1);
         record.keep_connections(1, |_| true);
         record.keep_newest(limit);
         (listeners, record)

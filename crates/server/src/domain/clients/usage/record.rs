@@ -13,6 +13,10 @@ use serde::{Deserialize, Serialize};
 use crate::auth::MAX_CLIENT_CHARS;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::signature::NameBits;
+
+/// The name that marks a [`UsageRecord`] with a read over HTTP.
+pub(crate) const HTTP_READER: &str = "\0http";
 
 /// The protocol of a read.
 #[derive(
@@ -167,6 +171,21 @@ impl ClientRead {
         self.last_ms = now_ms;
     }
 
+    /// Adds the names by which a query can search for this read. A named connection's config read is
+    /// found by its address, or through that connection.
+    pub(super) fn add_names(&self, names: &mut NameBits) {
+        names.add(&quorate_core::ip::canonical(&self.client.address));
+        if self.protocol == ReadProtocol::Http {
+            names.add(HTTP_READER);
+            names.add(&self.client.user);
+        }
+        if self.protocol != ReadProtocol::Grpc || !self.connection.is_empty() {
+            names.add(&self.client.application);
+            names.add(&self.connection);
+        }
+        self.services.iter().for_each(|service| names.add(service.name()));
+    }
+
     /// Estimates the memory use. The estimate never changes, so it leaves out `services`.
     pub(super) fn bytes(&self) -> usize {
         let ClientIdentity { address, application, user, sdk } = &self.client;
@@ -188,6 +207,9 @@ pub(crate) struct UsageRecord {
     pub(crate) is_cut: bool,
     /// The readers, sorted by their [`ReadSource::fingerprint`].
     pub(crate) readers: Vec<(u64, Box<ClientRead>)>,
+    /// The result of [`ClientRead::add_names`] for at least the current readers.
+    #[serde(skip)]
+    pub(super) names: NameBits,
 }
 
 impl UsageRecord {
@@ -198,6 +220,12 @@ impl UsageRecord {
 
     pub(super) fn reads(&self) -> impl Iterator<Item = &ClientRead> {
         self.readers.iter().map(|(_, read)| &**read)
+    }
+
+    pub(super) fn rebuild_names(&mut self) {
+        let mut names = NameBits::default();
+        self.reads().for_each(|read| read.add_names(&mut names));
+        self.names = names;
     }
 
     pub(super) fn reader_bytes(&self) -> usize {
@@ -241,6 +269,7 @@ impl UsageRecord {
         let freed = self.readers.drain(count..).map(|(_, read)| read.bytes()).sum();
         self.readers.sort_unstable_by_key(|(fingerprint, _)| *fingerprint);
         self.readers.shrink_to_fit();
+        self.rebuild_names();
         self.is_cut = true;
         freed
     }

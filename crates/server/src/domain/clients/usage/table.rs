@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::record::{ClientRead, ReadSource, ReadVersion, UsageRecord};
 use crate::codec::fast_hash::FastHash;
+use crate::domain::clients::signature::NameBits;
 
 const SHARDS: usize = 16;
 const EXISTING: ShardLimits = ShardLimits { keys: 12_500, reader_bytes: 1 << 20 };
@@ -91,6 +92,7 @@ impl<K: Clone + Eq + Hash> UsageShard<K> {
             }
             let index = record.readers.partition_point(|(other, _)| *other < fingerprint);
             self.reader_bytes += read.bytes();
+            read.add_names(&mut record.names);
             record.readers.insert(index, (fingerprint, read));
             if record.readers.len() > MAX_READERS {
                 self.reader_bytes -= record.keep_newest(MAX_READERS / 4 * 3);
@@ -238,6 +240,15 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         }
     }
 
+    /// Like [`Self::settle_listeners`], for one item.
+    pub(super) fn settle_listeners_of(&self, key: &K, now_ms: u64) {
+        if let Some(record) = self.lock(key).existing.records.get_mut(key)
+            && std::mem::take(&mut record.is_listened)
+        {
+            record.listened_ms = now_ms;
+        }
+    }
+
     /// Returns the time up to which uses of existing items may have been evicted, at most `now_ms`.
     pub(super) fn evicted_ms(&self, now_ms: u64) -> u64 {
         self.shards.iter().map(|pair| pair.lock().existing.evicted_ms).fold(0, u64::max).min(now_ms)
@@ -261,13 +272,27 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
     }
 
     /// Adds a saved record of an existing item.
-    pub(super) fn restore(&self, key: &K, record: UsageRecord) {
+    pub(super) fn restore(&self, key: &K, mut record: UsageRecord) {
+        record.rebuild_names();
         self.lock(key).existing.insert(key, record);
     }
 
     /// Visits the reads of existing and missing items from `since_ms` on. Blocking.
-    pub(crate) fn visit(&self, since_ms: u64, mut visit: impl FnMut(&K, &ClientRead)) {
-        self.visit_mut(since_ms, |key, read| visit(key, read));
+    pub(crate) fn visit(&self, since_ms: u64, visit: impl FnMut(&K, &ClientRead)) {
+        self.visit_selected(since_ms, |_, _| true, visit);
+    }
+
+    /// Like [`Self::visit`], for the items that are selected by their key or their readers' names.
+    pub(crate) fn visit_selected(
+        &self,
+        since_ms: u64,
+        select: impl Fn(&K, &NameBits) -> bool,
+        mut visit: impl FnMut(&K, &ClientRead),
+    ) {
+        self.visit_records(select, |key, record| {
+            let reads = record.reads().filter(|read| read.last_ms >= since_ms);
+            reads.for_each(|read| visit(key, read));
+        });
     }
 
     /// Like [`Self::visit`], for one existing item.
@@ -280,13 +305,32 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         }
     }
 
-    /// Like [`Self::visit`]. The visitor must not change a read's [`ClientRead::bytes`].
-    pub(super) fn visit_mut(&self, since_ms: u64, mut visit: impl FnMut(&K, &mut ClientRead)) {
+    /// Like [`Self::visit_selected`]. The visitor must not change a read's [`ClientRead::bytes`].
+    pub(super) fn visit_mut(
+        &self,
+        since_ms: u64,
+        select: impl Fn(&K, &NameBits) -> bool,
+        mut visit: impl FnMut(&K, &mut ClientRead),
+    ) {
+        self.visit_records(select, |key, record| {
+            for (_, read) in record.readers.iter_mut().filter(|it| it.1.last_ms >= since_ms) {
+                visit(key, read);
+                read.services.iter().for_each(|service| record.names.add(service.name()));
+            }
+        });
+    }
+
+    fn visit_records(
+        &self,
+        select: impl Fn(&K, &NameBits) -> bool,
+        mut visit: impl FnMut(&K, &mut UsageRecord),
+    ) {
         for pair in &self.shards {
             let ShardPair { existing, missing } = &mut *pair.lock();
             for (key, record) in existing.records.iter_mut().chain(&mut missing.records) {
-                let reads = record.readers.iter_mut().filter(|(_, read)| read.last_ms >= since_ms);
-                reads.for_each(|(_, read)| visit(key, read));
+                if select(key, &record.names) {
+                    visit(key, record);
+                }
             }
         }
     }

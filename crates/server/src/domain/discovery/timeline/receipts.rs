@@ -123,8 +123,7 @@ impl ReceiptQueue {
 /// Returns whether no majority of the nodes responds to an empty query.
 async fn is_isolated(node: &Node) -> bool {
     let scope = ClientScope::Channels(BTreeSet::new());
-    let (responses, silent_nodes) =
-        reports(node, scope, None, Some(Instant::now() + PEER_TIMEOUT)).await;
+    let (responses, silent_nodes) = reports(node, scope, Some(Instant::now() + PEER_TIMEOUT)).await;
     silent_nodes >= responses.len()
 }
 
@@ -132,7 +131,7 @@ async fn is_isolated(node: &Node) -> bool {
 async fn look_up(node: &Node, incidents: Vec<Incident>) -> (ReceiptLookup, Duration) {
     sleep(CLOSE_DELAY).await;
     let scope = ClientScope::Channels(incidents.iter().filter_map(|it| it.channel).collect());
-    let senders = reports(node, scope, None, None).await.0.into_iter().flat_map(|it| it.addresses);
+    let senders = reports(node, scope, None).await.0.into_iter().flat_map(|it| it.addresses);
     let addresses = senders.chain(incidents.iter().map(|it| it.ip.clone())).collect();
     let with_persistent = incidents.iter().any(|it| it.channel.is_none());
     let method = ProcessSearch::Indexed { with_persistent };

@@ -23,6 +23,7 @@ pub(crate) struct ClientFindings {
     pub(crate) silent_nodes: usize,
     pub(crate) is_cut: bool,
     pub(crate) is_overloaded: bool,
+    pub(crate) refresh_after_ms: Option<u64>,
 }
 
 /// A credential that expires soon, and the connected clients that use it.

@@ -3,7 +3,7 @@
 //! A channel reports the credential that its client logged in with, never the login token. The tokens
 //! that an SDK renews by itself therefore do not appear.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use quorate_core::model::kv::{KvEntry, Table};
 use quorate_raft::node::Node;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::auth::records::{self, ApiToken, User};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::clients::model::facts::credential_id;
-use crate::domain::clients::model::process::ReportedChannel;
+use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
 use crate::platform::clock;
 
 /// Maximum time before its expiry at which a credential becomes a problem.
@@ -46,8 +46,8 @@ impl ExpiringCredential {
 pub(super) struct CredentialIndex(HashMap<String, HashMap<u64, ExpiringCredential>>);
 
 impl CredentialIndex {
-    /// Reads the access control records. Blocking.
-    pub(super) fn load(node: &Node, viewer: &Caller) -> Self {
+    /// Reads the access control records for the users of some processes. Blocking.
+    pub(super) fn load(node: &Node, viewer: &Caller, processes: &[ClientProcess]) -> Self {
         let mut index = Self::default();
         // Otherwise, an expiry locks no client out, and any caller passes the permission checks.
         if !viewer.is_enforced() {
@@ -71,7 +71,11 @@ impl CredentialIndex {
                 index.0.entry(user.to_owned()).or_default().insert(credential.id, credential);
             }
         };
-        for (key, entry) in state.kv_entries_with_prefix(Table::User, "") {
+        let channels = processes.iter().flat_map(|it| &it.channels);
+        let users: HashSet<_> = channels.clone().map(|it| it.identity.user.as_str()).collect();
+        let used: HashSet<_> = channels.filter_map(|it| it.credential).collect();
+        let stored = state.kv_entries_with_prefix(Table::User, "");
+        for (key, entry) in stored.filter(|(key, _)| users.contains(&*key.name)) {
             let Some(user) = records::read::<User>(&state, key) else { continue };
             for password in user.credentials {
                 let Some(until_ms) = password.until_ms else { continue };
@@ -79,7 +83,8 @@ impl CredentialIndex {
             }
         }
         for (key, entry) in state.kv_entries_with_prefix(Table::Token, "") {
-            let Some(expires) = entry.expires else { continue };
+            let is_used = || used.contains(&credential_id(&key.name));
+            let Some(expires) = entry.expires.filter(|_| is_used()) else { continue };
             let Some(token) = records::read::<ApiToken>(&state, key) else { continue };
             // A generated password is stored as a token, which expires only once it is replaced.
             let token_id = (!token.is_password).then(|| key.name.to_string());

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::grouping::ClientGroup;
-use crate::auth::Caller;
+use crate::auth::{Action, Area, Caller};
 use crate::codec::name_filter;
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::finding::ClientFinding;
+use crate::domain::clients::model::listing::ListTarget;
 use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
-use crate::domain::clients::model::report::{HASH_CHARS, short_hash};
+use crate::domain::clients::model::report::HASH_CHARS;
+use crate::domain::operation::peer_query::ClientSelection;
 
 /// Criteria that must all hold. An empty string matches every client.
 #[derive(Debug, Clone, Default)]
@@ -36,15 +38,33 @@ fn parse_address(text: &str) -> Option<String> {
 }
 
 impl ClientFilter {
-    /// Returns the hash of the only address that can match, so that nodes report nothing else.
-    pub(super) fn address_hash(&self) -> Option<String> {
+    /// Returns the only address that can match, unless an application name looks like an ID or address.
+    pub(super) fn address_target(&self) -> Option<ListTarget> {
         let id = &self.client;
         if id.len() == 2 * HASH_CHARS && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return id.get(..HASH_CHARS).map(str::to_owned);
+            let hash = id.get(..HASH_CHARS)?.to_owned();
+            return Some(ListTarget::Selected(ClientSelection::AddressHash(hash)));
         }
         let address =
             [id, &self.address, &self.search].into_iter().find_map(|it| parse_address(it));
-        address.map(|address| short_hash(&address))
+        address.map(ListTarget::Address)
+    }
+
+    /// Returns the clients that can match, by the criterion that usually selects the fewest.
+    pub(super) fn target(&self, viewer: &Caller) -> ListTarget {
+        let namespaces = viewer.namespace_patterns();
+        let mut patterns = [&self.application, &self.user].into_iter();
+        ListTarget::Selected(if !self.client.is_empty() {
+            ClientSelection::Name(self.client.clone())
+        } else if let Some(id) = &self.namespace {
+            ClientSelection::Namespace(id.clone())
+        } else if !viewer.can_in_area(Area::Clients, Action::Read) && !namespaces.contains(&"*") {
+            ClientSelection::Namespaces(namespaces.into_iter().map(str::to_owned).collect())
+        } else if let Some(pattern) = patterns.find(|it| !it.trim_matches('*').is_empty()) {
+            ClientSelection::NamePattern(pattern.clone())
+        } else {
+            return ListTarget::All;
+        })
     }
 
     pub(super) fn matches(&self, group: &ClientGroup) -> bool {

@@ -14,15 +14,15 @@ use crate::platform::clock;
 /// Time that an SDK has to connect after its login.
 const CONNECT_GRACE_MS: u64 = 10_000;
 
-/// Adds a channel for each login with a problem. If the reports are incomplete, a missing
-/// connection proves nothing.
-pub(super) fn add_failed(reports: &mut [NodeClients], is_complete: bool) {
+/// Adds a channel for each login with a problem. A missing connection proves nothing unless the reports
+/// have all connections from the login's address.
+pub(super) fn add_failed(reports: &mut [NodeClients], has_connections: impl Fn(&str) -> bool) {
     let evidence = LoginEvidence::new(reports, clock::unix_ms());
     let failed = |report: &NodeClients| -> Vec<_> {
         let channels = report.contacts.iter().filter_map(|(contact, times)| {
-            let finding = evidence
-                .check(contact, *times, report.grpc_port)
-                .filter(|_| is_complete || contact.kind == ContactKind::FailedLogin)?;
+            let finding = evidence.check(contact, *times, report.grpc_port).filter(|_| {
+                contact.kind == ContactKind::FailedLogin || has_connections(&contact.client.address)
+            })?;
             let channel =
                 ClientChannel::new(ChannelKind::Login, contact.client.clone(), times.last_ms);
             Some(ClientChannel {

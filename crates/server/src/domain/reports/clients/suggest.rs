@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use quorate_core::key::{KeyBounds, PUBLIC_NAMESPACE};
+use quorate_core::key::{GroupKey, KeyBounds, NamespaceId, PUBLIC_NAMESPACE};
+use quorate_core::store::State;
 use quorate_raft::node::Node;
 
 use crate::auth::{Action, Caller};
@@ -15,6 +16,8 @@ use crate::domain::discovery::services;
 const MAX_ITEMS: usize = 200_000;
 /// Maximum number of comparisons in one query.
 const MAX_COMPARISONS: usize = 500_000;
+/// Number of missing configs from which reading every namespace is faster than looking each one up.
+const MAX_LOOKUPS: usize = 1000;
 /// Number of names on each side of a missing one, in each sort order, that are checked for a typo.
 const NEIGHBORS: usize = 8;
 
@@ -24,10 +27,19 @@ pub(crate) fn closest_match(
     viewer: &Caller,
     item: &ItemName,
 ) -> Option<ItemSuggestion> {
-    Suggester::load(node, viewer, &HashSet::from([item.kind])).suggest(item)
+    Suggester::load(node, viewer, &HashSet::from([item.clone()])).suggest(item)
 }
 
-/// An index of the existing items, for one query.
+/// The [`normalized`] names of one kind of item in one namespace. A typo leaves either the start or the
+/// end of a name intact, so the intended name is close to it in one of the two orders.
+#[derive(Default)]
+struct SortedNames {
+    by_start: BTreeSet<String>,
+    /// Each name is reversed.
+    by_end: BTreeSet<String>,
+}
+
+/// An index of the existing items that some missing ones can be a mistake for, for one query.
 #[derive(Default)]
 pub(super) struct Suggester {
     /// The display name of each created namespace.
@@ -36,30 +48,65 @@ pub(super) struct Suggester {
     created: HashSet<String>,
     /// The items by their [`normalized`] name.
     items: BTreeMap<String, Vec<ItemName>>,
-    /// The keys of `items`, reversed. A typo leaves either the start or the end of a name intact, so
-    /// the intended name is close to it in one of the two orders.
-    reversed: BTreeMap<String, String>,
+    names: HashMap<(ClientItemKind, String), SortedNames>,
+    /// Number of indexed items of each kind.
+    counts: HashMap<ClientItemKind, usize>,
     results: HashMap<ItemName, Option<ItemSuggestion>>,
     comparisons: usize,
     pub(super) is_cut: bool,
 }
 
 impl Suggester {
-    pub(super) fn load(node: &Node, viewer: &Caller, kinds: &HashSet<ClientItemKind>) -> Self {
+    /// Indexes the namespaces that the missing items are in or were meant for. Of the other namespaces,
+    /// it needs only the items with the same name.
+    pub(super) fn load(node: &Node, viewer: &Caller, missing: &HashSet<ItemName>) -> Self {
         let state = node.store().snapshot();
         let visible = state.namespaces().filter(|it| viewer.can_access_namespace(it.id.as_str()));
         let mut this = Self::new(visible.map(|it| (it.id.as_str(), &*it.name)));
         this.created.extend(state.namespaces().map(|it| it.id.as_str().to_owned()));
-        if kinds.contains(&ClientItemKind::Config) {
-            let all = state.configs_between(KeyBounds { after: None, before: None }, None);
-            let readable = all.map(|(key, _)| key).filter(|key| viewer.can(*key, Action::Read));
-            this.extend(readable.map(ItemName::new));
-        }
-        if kinds.contains(&ClientItemKind::Service) {
-            let all = services::all_unchecked(node, None);
-            this.extend(all.iter().filter(|key| viewer.can(*key, Action::Read)).map(ItemName::new));
-        }
+        let of_kind =
+            |kind: ClientItemKind| Vec::from_iter(missing.iter().filter(|it| it.kind == kind));
+        this.load_configs(&state, viewer, &of_kind(ClientItemKind::Config));
+        this.load_services(node, viewer, &of_kind(ClientItemKind::Service));
         this
+    }
+
+    /// Returns the namespaces that some items are in or were meant for.
+    fn namespaces_of(&self, items: &[&ItemName]) -> HashSet<String> {
+        let requested: HashSet<_> = items.iter().map(|it| it.namespace.as_str()).collect();
+        let intended = requested.iter().filter_map(|it| self.intended_namespace(it));
+        intended.map(str::to_owned).chain(requested.iter().map(|it| (*it).to_owned())).collect()
+    }
+
+    fn load_configs(&mut self, state: &State, viewer: &Caller, missing: &[&ItemName]) {
+        if missing.is_empty() {
+            return;
+        }
+        let own = self.namespaces_of(missing);
+        for id in config_namespaces(state).filter(|id| viewer.can_access_namespace(id.as_str())) {
+            let keys: Vec<_> = if missing.len() > MAX_LOOKUPS || own.contains(id.as_str()) {
+                state.configs_in(&id).map(|(key, _)| key.clone()).collect()
+            } else {
+                let moved =
+                    missing.iter().map(|it| GroupKey::parse(id.as_str(), &it.group, &it.name));
+                moved.flatten().filter(|key| state.config(key).is_some()).collect()
+            };
+            self.extend(
+                keys.iter().filter(|key| viewer.can(*key, Action::Read)).map(ItemName::new),
+            );
+        }
+    }
+
+    fn load_services(&mut self, node: &Node, viewer: &Caller, missing: &[&ItemName]) {
+        if missing.is_empty() {
+            return;
+        }
+        let own = self.namespaces_of(missing);
+        let names: HashSet<_> = missing.iter().map(|it| it.name.as_str()).collect();
+        let all = services::all_unchecked(node, None);
+        let near =
+            all.iter().filter(|key| own.contains(key.namespace()) || names.contains(key.name()));
+        self.extend(near.filter(|key| viewer.can(*key, Action::Read)).map(ItemName::new));
     }
 
     /// Creates an empty index from the IDs and display names of the namespaces.
@@ -71,15 +118,20 @@ impl Suggester {
         }
     }
 
-    pub(super) fn extend(&mut self, mut items: impl Iterator<Item = ItemName>) {
-        for item in items.by_ref().take(MAX_ITEMS) {
-            let same_name = self.items.entry(normalized(&item.name)).or_insert_with_key(|name| {
-                self.reversed.insert(name.chars().rev().collect(), name.clone());
-                Vec::new()
-            });
-            same_name.push(item);
+    pub(super) fn extend(&mut self, items: impl Iterator<Item = ItemName>) {
+        for item in items {
+            let count = self.counts.entry(item.kind).or_default();
+            if *count == MAX_ITEMS {
+                self.is_cut = true;
+                return;
+            }
+            *count += 1;
+            let name = normalized(&item.name);
+            let sorted = self.names.entry((item.kind, item.namespace.clone())).or_default();
+            sorted.by_end.insert(reversed(&name));
+            sorted.by_start.insert(name.clone());
+            self.items.entry(name).or_default().push(item);
         }
-        self.is_cut |= items.next().is_some();
     }
 
     /// Returns whether `existing` was created explicitly, and `requested` was not.
@@ -94,10 +146,7 @@ impl Suggester {
         if self.namespaces.contains_key(requested) || self.created.contains(requested) {
             return None;
         }
-        let found = self.namespaces.iter().find(|(id, name)| {
-            name.eq_ignore_ascii_case(requested)
-                || spelling::difference(requested, id) == Some(NameDifference::Spelling)
-        });
+        let found = self.namespaces.iter().find(|(id, name)| spelling::means(requested, id, name));
         found.map(|(id, _)| id.as_str())
     }
 
@@ -125,7 +174,7 @@ impl Suggester {
             self.is_cut = true;
             return None;
         }
-        let candidates = self.candidates(&normalized(&missing.name));
+        let candidates = self.candidates(missing);
         let count = candidates.len();
         let intended = self.intended_namespace(&missing.namespace);
         let ranked = candidates.into_iter().filter_map(|item| {
@@ -139,22 +188,40 @@ impl Suggester {
         result
     }
 
-    fn candidates(&self, name: &str) -> Vec<&ItemName> {
-        let by_start = neighbors(&self.items, name.to_owned()).map(|(name, _)| name);
-        let by_end = neighbors(&self.reversed, name.chars().rev().collect()).map(|(_, name)| name);
+    fn candidates(&self, missing: &ItemName) -> Vec<&ItemName> {
+        let name = normalized(&missing.name);
+        let mut names = BTreeSet::from([name.clone()]);
+        if let Some(sorted) = self.names.get(&(missing.kind, missing.namespace.clone())) {
+            names.extend(neighbors(&sorted.by_start, name.clone()).cloned());
+            names.extend(neighbors(&sorted.by_end, reversed(&name)).map(|it| reversed(it)));
+        }
         let is_close = |other: &&String| {
             let start = name.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
             let ends = name.bytes().rev().zip(other.bytes().rev());
             // `name` is longer if it has a misspelled extension.
             start + ends.take_while(|(a, b)| a == b).count() + 2 >= other.len()
         };
-        let names: BTreeSet<_> = by_start.chain(by_end).filter(is_close).collect();
-        names.into_iter().filter_map(|name| self.items.get(name)).flatten().collect()
+        names.iter().filter(is_close).filter_map(|name| self.items.get(name)).flatten().collect()
     }
 }
 
-fn neighbors<V>(map: &BTreeMap<String, V>, key: String) -> impl Iterator<Item = (&String, &V)> {
-    map.range(..key.clone()).rev().take(NEIGHBORS).chain(map.range(key..).take(NEIGHBORS))
+fn reversed(name: &str) -> String {
+    name.chars().rev().collect()
+}
+
+fn neighbors(all: &BTreeSet<String>, name: String) -> impl Iterator<Item = &String> {
+    all.range(..name.clone()).rev().take(NEIGHBORS).chain(all.range(name..).take(NEIGHBORS))
+}
+
+/// Iterates over the namespaces that have a config, whether or not they were created.
+fn config_namespaces(state: &State) -> impl Iterator<Item = NamespaceId> {
+    let first_after = move |after: Option<&GroupKey>| {
+        let (key, _) = state.configs_between(KeyBounds { after, before: None }, None).next()?;
+        NamespaceId::parse(key.namespace()).ok()
+    };
+    std::iter::successors(first_after(None), move |id| {
+        first_after(Some(&GroupKey::namespace_end(id)))
+    })
 }
 
 /// Returns how an existing item differs from a missing one, or `None` if they are unrelated.

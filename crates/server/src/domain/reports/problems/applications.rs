@@ -19,6 +19,7 @@ pub(super) fn add_clients(report: &mut ProblemReport, found: ClientFindings) {
     if found.is_cut {
         report.add_gap(GapReason::Truncated, &[ProblemCheck::Clients]);
     }
+    report.refresh_after_ms = found.refresh_after_ms;
     report.problems.extend(found.causes.into_iter().filter_map(client_problem));
     report.problems.extend(found.credentials.into_iter().map(credential_problem));
 }

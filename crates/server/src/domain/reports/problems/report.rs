@@ -182,6 +182,9 @@ pub(crate) struct ProblemReport {
     pub(super) unresponsive_nodes: Vec<String>,
     /// Whether the caller's permissions may hide problems.
     pub(super) is_filtered: bool,
+    /// Time to wait before polling again with clients. Present if many clients were examined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) refresh_after_ms: Option<u64>,
 }
 
 impl ProblemReport {

@@ -28,7 +28,9 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<ClusterHea
 /// Lists the problems of the cluster, its services and its clients.
 pub(crate) async fn problems(request: NativeRequest) -> NativeResult<Json<ProblemReport>> {
     let app = &request.app;
-    let namespace = request.parameters()?.namespace()?;
+    let parameters = request.parameters()?;
+    let namespace = parameters.namespace()?;
+    let has_clients = parameters.choice("clients", [("true", true), ("false", false)])?;
     let query = ProblemQuery {
         node: &app.node,
         naming: &app.naming,
@@ -36,6 +38,7 @@ pub(crate) async fn problems(request: NativeRequest) -> NativeResult<Json<Proble
         viewer: request.caller(),
         namespace: namespace.as_ref().map(NamespaceId::as_str),
         is_trusted: is_trusted(&request),
+        has_clients,
         serves_data: app.node.may_serve() && app.auth.auth_state() != AuthState::Pending,
         has_scheduled_backups: app.backup.is_some(),
     };
@@ -95,6 +98,7 @@ pub(crate) mod docs {
             "namespace",
             "Limits services, clients and rollouts to one namespace. The default is all.",
         ))
+        .param(Param::flag("clients", "Whether to diagnose the clients. The default is true."))
         .response(200, "The problems that the caller may see")
     }
 

@@ -105,14 +105,25 @@ async fn list(ctx: &CommandContext, args: ClientListArgs) -> Result<String> {
             ctx.server.get_json(&format!("{path}&skip={skip}&limit={limit}")).await?;
         all.clients.extend(page.clients);
         let silent_nodes = all.silent_nodes.max(page.silent_nodes);
-        all = ClientPage { clients: all.clients, silent_nodes, ..page };
+        let is_cut = all.is_cut || page.is_cut;
+        let incomplete = &all.incomplete | &page.incomplete;
+        all = ClientPage { clients: all.clients, silent_nodes, is_cut, incomplete, ..page };
         if all.next.is_none() || all.clients.len() >= args.limit.rows {
             return Ok(ctx.format_result(&all, format_list(&all)));
         }
     }
 }
 
+/// Returns whether a page has no client, but a node that may have some was not examined.
+fn is_unknown(page: &ClientPage) -> bool {
+    page.clients.is_empty()
+        && (page.silent_nodes > 0 || page.incomplete.contains(&HoldingGap::Overloaded))
+}
+
 fn format_list(page: &ClientPage) -> String {
+    if is_unknown(page) {
+        return format!("the number of clients is unknown; try again\n{}", gaps(page));
+    }
     let mut lines =
         vec![row(["ID", "APPLICATION", "ADDRESS", "USER", "SDK", "CONFIGS", "SERVICES", "STATUS"])];
     for it in &page.clients {
@@ -188,7 +199,7 @@ async fn show(ctx: &CommandContext, client: &str) -> Result<String> {
     // `--namespace` does not apply, because the client's mistake may be its namespace.
     let page: ClientPage =
         ctx.server.get_json(&format!("{PATH}?client={}", encoded(client))).await?;
-    if page.incomplete.contains(&HoldingGap::Overloaded) {
+    if is_unknown(&page) {
         bail!("cannot show client {client:?}: {}; try again", gaps(&page).trim_end());
     }
     if page.clients.is_empty() {

@@ -102,7 +102,8 @@ fn rows(page: &ConfigListenerPage) -> Vec<Vec<String>> {
 fn summary(name: &ResourceName, page: &ConfigListenerPage) -> Vec<String> {
     let mut lines = Vec::new();
     if page.is_missing {
-        let listeners = pluralize(page.total, "listener");
+        let bound = if page.silent_nodes > 0 { "at least " } else { "" };
+        let listeners = format!("{bound}{}", pluralize(page.total, "listener"));
         let hint = page.suggestion.as_ref().map(|it| format!("; {}", it.hint(&name.name)));
         let hint = hint.unwrap_or_default();
         lines.push(format!("configuration {name} does not exist ({listeners}){hint}"));
@@ -112,7 +113,9 @@ fn summary(name: &ResourceName, page: &ConfigListenerPage) -> Vec<String> {
         return lines;
     };
     let total = page.total + total_others;
-    if !page.is_missing || outdated + unknown > 0 {
+    if total == 0 && gaps(page).is_some() {
+        lines.push("the number of clients is unknown".to_owned());
+    } else if !page.is_missing || outdated + unknown > 0 {
         lines.push(format!(
             "{}: {current} current, {outdated} outdated, {gray} on a gray release, {unknown} unknown",
             pluralize(total, "known running client")

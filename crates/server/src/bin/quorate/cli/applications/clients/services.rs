@@ -7,6 +7,7 @@ use quorate::api::native_types::service::{InstanceList, InstanceRow, ServiceName
 use quorate::domain::reports::clients::{ClientRow, ItemRelation};
 use serde::{Deserialize, Serialize};
 
+use crate::cli::args::data::parameter;
 use crate::cli::context::CommandContext;
 use crate::cli::service::status::{address, describe_status};
 use crate::client::resource_name::ResourceName;
@@ -54,13 +55,20 @@ impl RegisteredServices {
         let items = clients.iter().flat_map(|it| it.items.iter().flatten());
         // An item with a suggestion is in a wrong namespace, which the user may be unable to read.
         let names: BTreeSet<_> = items
+            .clone()
             .filter(|it| it.relation == ItemRelation::Registers && it.suggestion.is_none())
             .map(|it| ResourceName::new(&it.item.namespace, &it.item.group, &it.item.name))
             .collect();
         if names.is_empty() {
             return Self::default();
         }
-        let problems = match ctx.server.get_json::<ServiceProblems>("/quorate/v1/problems").await {
+        // A config in another namespace can be the cause of a service's problem.
+        let namespaces: BTreeSet<_> = items.map(|it| it.item.namespace.as_str()).collect();
+        let namespace =
+            namespaces.first().filter(|_| namespaces.len() == 1).map(ToString::to_string);
+        let path =
+            format!("/quorate/v1/problems?{}clients=false", parameter("namespace", namespace));
+        let problems = match ctx.server.get_json::<ServiceProblems>(&path).await {
             Ok(report) => report.problems,
             Err(error) => {
                 print_error(&format!("warning: cannot read the services' problems: {error:#}"));

@@ -9,5 +9,6 @@ mod large_content;
 mod reach;
 mod revocation;
 mod scale;
+mod selection;
 mod services;
 mod shared_host;

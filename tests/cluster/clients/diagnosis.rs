@@ -161,6 +161,9 @@ async fn stuck_clients_are_reported_after_grace_period() {
     assert!(start.elapsed() > Duration::from_secs(9), "a push in flight was reported");
     let all = "canary outdated, dev loginFailed, one neverConnected, dev, stable";
     expect_clients(&auth, "nacos", "", all).await;
+    // The login of `nacos` is not reported, because its connections are on another node.
+    expect_clients(&auth, "nacos", "namespace=dev", all).await;
+    expect_clients(&auth, "nacos", "namespace=prod", "dev loginFailed, one neverConnected").await;
 }
 
 #[tokio::test]

@@ -209,6 +209,29 @@ mod tests {
         assert_eq!(queue.pool().observe(Duration::ZERO), None);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn user_leaves_one_slot_to_others() {
+        let queue = FairQueue::new("jobs", QueueSize { slots: 3, places: 70 });
+        let enter = async |user: &str| {
+            request_tenant::in_task(async {
+                request_tenant::set(None, user);
+                let job = QueueSize { slots: 1, places: 1 };
+                let deadline = Instant::now() + Duration::from_secs(1);
+                queue.enter_leaving_slot(request_tenant::current(), job, deadline).await
+            })
+            .await
+        };
+        let mut running = vec![enter("shop").await.unwrap(), enter("shop").await.unwrap()];
+        assert!(enter("shop").await.is_none());
+        assert!(enter("pay").await.is_some());
+        running.pop();
+        assert!(enter("shop").await.is_some());
+        running.clear();
+        for _ in 0..3 {
+            running.push(enter("").await.unwrap());
+        }
+    }
+
     /// Starts a backlog of one-second jobs, and then one more job. Returns the second at which that
     /// job ends. Each job is a user and a namespace.
     async fn end_after(backlog: &[(&str, String)], last: (&str, &str)) -> Option<u64> {

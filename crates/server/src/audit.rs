@@ -3,12 +3,16 @@
 //! transaction as the change ([`replicated`]). Every node writes the config [`changes`] to a second
 //! set of files. All are hash chains ([`chain`]), and each node replicates checkpoints of its own.
 //!
-//! [`writer`] appends to the node's [`files`], and [`reader`] reads them.
+//! [`writer`] appends to the node's [`files`], and [`reader`] reads them in [`blocks`]. A query
+//! keeps the [`newest`] records, and parses only the lines that pass its [`prefilter`].
 
+mod blocks;
 pub mod chain;
 pub(crate) mod changes;
 mod files;
+mod newest;
 pub(crate) mod paging;
+pub(crate) mod prefilter;
 pub(crate) mod reader;
 pub(crate) mod replicated;
 mod writer;
@@ -145,6 +149,10 @@ pub(crate) struct AuditFilter {
     /// understands this, and lists config changes only from its history.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) with_changes: bool,
+    /// The number of newest matches that fill the page. A source may omit the records that are older
+    /// than all of those. Release 0.8.0 omits none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) enough: Option<usize>,
 }
 
 impl AuditFilter {

@@ -14,6 +14,10 @@ pub(crate) struct ScanBudget {
     until_ms: Option<u64>,
     /// The number of records that may still exceed the limits.
     overrun_left: usize,
+    /// The time before which no further record is needed, in Unix milliseconds.
+    pub(crate) since_ms: u64,
+    /// The number of matches that the page still lacks: see [`AuditFilter::enough`].
+    missing: Option<usize>,
 }
 
 impl ScanBudget {
@@ -23,6 +27,16 @@ impl ScanBudget {
             cost_left: cost,
             until_ms: filter.until_ms,
             overrun_left: MAX_RECORDS,
+            since_ms: filter.since_ms,
+            missing: filter.enough,
+        }
+    }
+
+    /// Counts a record that matches the filter.
+    pub(crate) fn count_match(&mut self, time_ms: u64) {
+        self.missing = self.missing.and_then(|missing| missing.checked_sub(1));
+        if self.missing == Some(0) {
+            self.since_ms = time_ms;
         }
     }
 
@@ -71,6 +85,11 @@ pub(crate) struct AuditPaging {
 }
 
 impl AuditPaging {
+    /// Returns the number of newest records that determine the page, and whether another follows.
+    pub(crate) fn needed_records(self) -> usize {
+        self.after.map_or(0, |cursor| cursor.skip).saturating_add(self.limit).saturating_add(1)
+    }
+
     /// Reduces `records` to one page with the oldest record first, and returns the cursor of the
     /// next page. No record may be newer than the cursor `self.after`.
     ///

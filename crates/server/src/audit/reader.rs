@@ -2,10 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use super::blocks::{BlockFile, last_to_first};
 use super::chain::{self, ChainCheck, ChainHead};
-use super::{AuditFilter, AuditRecord};
+use super::newest::NewestRecords;
+use super::{AuditFilter, AuditRecord, prefilter};
 
 const EXTENSION: &str = ".jsonl";
 /// Maximum time by which a record can be older than the one before it. The repeats of an event have
@@ -65,36 +68,36 @@ pub(crate) fn newest(
     filter: &AuditFilter,
     max: usize,
 ) -> io::Result<(Vec<AuditRecord>, bool)> {
-    let keep_newest = |records: &mut Vec<AuditRecord>| {
-        records.sort_by_key(|record| record.time_ms);
-        records.drain(..records.len().saturating_sub(max)).count() > 0
-    };
-    let mut found = Vec::new();
-    let mut is_truncated = false;
+    let mut found = NewestRecords::new(filter, max);
+    let until_ms = filter.until_ms.unwrap_or(u64::MAX);
     for (_, path) in list_if_exists(directory)?.into_iter().rev() {
-        let mut file_records = Vec::new();
+        let Some(mut file) = BlockFile::open(&path)? else { continue };
         let mut first_ms = None;
-        for line in lines(&path)? {
-            // Skip corrupt lines. `check` reports them.
-            let Ok(record) = serde_json::from_str::<AuditRecord>(&line?) else { continue };
-            first_ms = first_ms.or(Some(record.time_ms));
-            if filter.matches(&record) {
-                file_records.push(record);
-                if file_records.len() / 2 > max {
-                    is_truncated |= keep_newest(&mut file_records);
+        for block in (0..file.blocks).rev() {
+            let next_ms = first_ms;
+            first_ms = prefilter::record_time(&file.first_line(block)?);
+            if may_overlap(first_ms, next_ms, found.since_ms..=until_ms) {
+                let lines = file.lines(block)?;
+                if found.prefilter.may_match(&lines) {
+                    last_to_first(&lines).for_each(|line| found.offer(line));
                 }
             }
         }
-        file_records.append(&mut found);
-        found = file_records;
-        is_truncated |= keep_newest(&mut found);
-        let oldest = found.first().filter(|_| is_truncated);
-        let needed_ms = oldest.map_or(filter.since_ms, |record| record.time_ms);
-        if first_ms.is_some_and(|begins| begins.saturating_add(MAX_DISORDER_MS) < needed_ms) {
+        found.trim();
+        if first_ms.is_some_and(|begins| begins.saturating_add(MAX_DISORDER_MS) < found.since_ms) {
             break;
         }
     }
-    Ok((found, is_truncated))
+    Ok(found.finish())
+}
+
+/// Returns whether a block can have records in a period, given the times of its first record and of
+/// the next block's. If the clock went back in between, it can have any.
+fn may_overlap(first_ms: Option<u64>, next_ms: Option<u64>, period: RangeInclusive<u64>) -> bool {
+    let Some((first_ms, next_ms)) = first_ms.zip(next_ms) else { return true };
+    first_ms > next_ms
+        || first_ms.saturating_sub(MAX_DISORDER_MS) <= *period.end()
+            && next_ms.saturating_add(MAX_DISORDER_MS) >= *period.start()
 }
 
 /// Verifies the chain across all files and against the replicated checkpoint. Blocking.
@@ -140,4 +143,80 @@ pub(crate) fn check(directory: &Path, checkpoint: Option<&ChainHead>) -> io::Res
         );
     }
     Ok(ChainCheck { records, fault: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::chain::tests::record;
+    use super::super::paging::AuditPaging;
+    use super::super::{AuditRetention, Outcome, files::RotatingLog};
+    use super::*;
+
+    /// Writes several files of several blocks. Three records share a time, and some are written late.
+    fn write_log(directory: &Path) -> Vec<AuditRecord> {
+        let retention = AuditRetention { files: 9, bytes: 512 * 1024 };
+        let mut log = RotatingLog::new(directory.to_owned(), retention, ChainHead::default());
+        let records = (0..1500_u64).map(|number| {
+            let delay_ms = if number % 7 == 0 { 60_000 } else { 0 };
+            let user = if number % 100 == 0 { "a\"b" } else { "ann" };
+            let mut record = record(60_000 + number / 3 * 9000 - delay_ms, user);
+            record.event.resource = format!("Dev:G:config/App-{number}");
+            record.event.details = if number == 9 { "\u{212a}ey".into() } else { "x".repeat(500) };
+            record.event.outcome = if number % 90 == 0 { Outcome::Refused } else { Outcome::Done };
+            record
+        });
+        let mut records = Vec::from_iter(records.inspect(|record| log.append(record).unwrap()));
+        log.sync().unwrap();
+        records.sort_by_key(|record| record.time_ms);
+        records
+    }
+
+    #[test]
+    fn search_finds_what_parsing_every_line_does() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let all = write_log(temp_dir.path());
+        let any = AuditFilter::default;
+        let resource = |pattern: &str| AuditFilter { resource: pattern.to_owned(), ..any() };
+        for filter in [
+            AuditFilter { since_ms: 2_000_000, until_ms: Some(2_200_000), ..any() },
+            AuditFilter { user: Some("a\"b".to_owned()), ..any() },
+            AuditFilter { is_refused: true, action: "log*".to_owned(), ..any() },
+            resource("dev:*/app-14*"),
+            resource("key"),
+        ] {
+            let expected = Vec::from_iter(all.iter().filter(|it| filter.matches(it)).cloned());
+            assert!(!expected.is_empty(), "{filter:?}");
+            assert_eq!(newest(temp_dir.path(), &filter, 999).unwrap(), (expected, false));
+        }
+    }
+
+    #[test]
+    fn pages_read_only_their_records_and_cover_all() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let all = write_log(temp_dir.path());
+        let mut paging = AuditPaging { limit: 200, after: None };
+        let mut seen = Vec::new();
+        loop {
+            let until_ms = paging.after.map(|cursor| cursor.time_ms);
+            let enough = Some(paging.needed_records());
+            let filter = AuditFilter { until_ms, enough, ..AuditFilter::default() };
+            let (mut records, is_truncated) = newest(temp_dir.path(), &filter, 9999).unwrap();
+            assert!(records.len() < 210 && !is_truncated, "{}", records.len());
+            paging.after = paging.select(&mut records, &[]);
+            seen.extend(records.into_iter().rev());
+            if paging.after.is_none() {
+                break;
+            }
+        }
+        assert!(seen.iter().rev().eq(&all));
+    }
+
+    #[test]
+    fn block_is_read_if_clock_went_back_or_time_is_unknown() {
+        let hour = |hours: u64| Some(hours * 3_600_000);
+        let overlaps = |first, next| may_overlap(first, next, 5 * 3_600_000..=6 * 3_600_000);
+        assert!(!overlaps(hour(1), hour(2)) && !overlaps(hour(7), hour(8)));
+        assert!(overlaps(hour(4), hour(7)) && overlaps(hour(2), hour(1)));
+        assert!(overlaps(None, hour(1)) && overlaps(hour(1), None));
+    }
 }

@@ -7,7 +7,8 @@ use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
 use quorate_core::store::State;
 
 use super::chain::{self, ChainCheck, ChainHead};
-use super::{AuditRecord, FileChain};
+use super::newest::NewestRecords;
+use super::{AuditFilter, AuditRecord, FileChain};
 
 /// Maximum number of records. At the limit, each new record evicts the oldest.
 const MAX_RECORDS: u64 = 50_000;
@@ -78,10 +79,12 @@ pub(crate) fn checkpoint(state: &State, node: &str, chain: FileChain) -> Option<
     read_head(state, &checkpoint_key(node, chain))
 }
 
-/// Returns the records, oldest first.
-pub(crate) fn records(state: &State) -> impl Iterator<Item = AuditRecord> {
-    let lines = state.kv_entries_with_prefix(Table::Audit, RECORDS).map(|(_, entry)| &entry.value);
-    lines.filter_map(|line| serde_json::from_slice(line).ok())
+/// Returns the matching records, oldest first.
+pub(crate) fn records(state: &State, filter: &AuditFilter) -> Vec<AuditRecord> {
+    let lines = Vec::from_iter(state.kv_entries_with_prefix(Table::Audit, RECORDS));
+    let mut found = NewestRecords::new(filter, usize::MAX);
+    lines.iter().rev().for_each(|(_, entry)| found.offer(&entry.value));
+    found.finish().0
 }
 
 /// Verifies the hash chain of the replicated audit log, and that it ends at the stored head.

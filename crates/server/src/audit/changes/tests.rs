@@ -156,4 +156,9 @@ fn bounded_pages_cover_all_blocks_and_files() {
     assert_eq!(authors(temp_dir.path(), range), (vec![7000, 7001, 7002], 1));
     let user = AuditFilter { user: Some("2".to_owned()), ..AuditFilter::default() };
     assert_eq!(authors(temp_dir.path(), user), (vec![2], 1));
+    for (pattern, expected) in [("prod:g:config/app", vec![COUNT]), ("prod:g:config/b", vec![])] {
+        let resource = pattern.to_owned();
+        let newest = AuditFilter { resource, enough: Some(1), ..AuditFilter::default() };
+        assert_eq!(authors(temp_dir.path(), newest), (expected, 1));
+    }
 }

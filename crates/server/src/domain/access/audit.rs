@@ -18,6 +18,7 @@ use crate::audit::chain::ChainCheck;
 use crate::audit::changes::search::{self, FoundChanges};
 use crate::audit::changes::{self, AuditedChange, ChangePosition};
 use crate::audit::paging::{AuditPaging, MAX_RECORDS, ScanBudget};
+use crate::audit::prefilter::AuditPrefilter;
 use crate::audit::{AuditEvent, AuditFilter, AuditLog, AuditRecord, FileChain, reader, replicated};
 use crate::auth::Resource as _;
 use crate::domain::operation::error::{OperationError, Subject};
@@ -83,11 +84,12 @@ pub(crate) async fn list(
 ) -> AuditPage {
     let cursor_time = paging.and_then(|paging| paging.after).map(|cursor| cursor.time_ms);
     filter.until_ms = filter.until_ms.into_iter().chain(cursor_time).min();
+    filter.enough = paging.map(AuditPaging::needed_records);
     let state = node.store().snapshot();
     let local_filter = filter.clone();
     let replicated = tokio::task::spawn_blocking(move || {
-        let records = replicated::records(&state).filter(|record| local_filter.matches(record));
-        let mut found = FoundRecords { records: records.collect(), ..FoundRecords::default() };
+        let records = replicated::records(&state, &local_filter);
+        let mut found = FoundRecords { records, ..FoundRecords::default() };
         add_history(&state, &local_filter, &mut found);
         found
     });
@@ -171,11 +173,16 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
     let (max_entries, max_bytes) = HISTORY_LIMITS;
     let mut budget = ScanBudget::new(filter, max_entries, max_bytes);
     let until_ms = filter.until_ms.unwrap_or(u64::MAX);
-    let entries = state.all_history().rev().take_while(|entry| entry.time.0 >= filter.since_ms);
-    for entry in entries.filter(|entry| entry.time.0 <= until_ms) {
+    let prefilter = AuditPrefilter::new(filter);
+    for entry in state.all_history().rev().filter(|entry| entry.time.0 <= until_ms) {
+        if entry.time.0 < budget.since_ms {
+            return;
+        }
         // Filter on everything but the user first, because the author is known only after the entry
         // is read from disk.
-        if !filter.matches_ignoring_user(&AuditedChange::without_author(entry).to_record()) {
+        if !prefilter.may_match_key(entry.key.as_str())
+            || !filter.matches_ignoring_user(&AuditedChange::without_author(entry).to_record())
+        {
             continue;
         }
         if !budget.spend(entry.time.0, 1, entry.bytes()) {
@@ -194,6 +201,7 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
         let change = AuditedChange::from(ChangeSummary::from(&*history));
         let record = change.to_record();
         if filter.matches(&record) {
+            budget.count_match(entry.time.0);
             found.changes.insert(change.position(), record);
         }
     }

@@ -3,7 +3,7 @@
 //! - [`form`], [`lenient_json`], [`boolean`]: request parameters.
 //! - [`json_body`]: the bodies of the native API, and their errors.
 //! - [`base64`], [`date`], [`time`], [`text_encoding`]: Base64, date formats, time parsing and text files.
-//! - [`bounded_json`], [`yaml_cost`]: memory and nesting limits for parsing.
+//! - [`bounded_json`], [`yaml_cost`], [`yaml_limits`]: memory and nesting limits for parsing.
 //! - [`excerpt`], [`json_size`]: size limits for error messages and responses.
 //! - [`glob`], [`line_column`]: wildcard patterns and positions in text.
 //! - [`archive`], [`properties`]: Nacos's ZIP archives and Java properties files.
@@ -37,5 +37,6 @@ pub mod sql;
 pub mod text_encoding;
 pub mod time;
 pub(crate) mod yaml_cost;
+pub(crate) mod yaml_limits;
 
 pub use quorate_core::shell;

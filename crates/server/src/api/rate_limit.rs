@@ -11,9 +11,10 @@ use tokio::time::Instant;
 use crate::auth::Caller;
 use crate::platform::fd_limit::network;
 
-/// The error message for a rate-limited request.
-pub(crate) const RATE_LIMITED: &str =
-    "rate limit exceeded: too many requests per second, try again later";
+/// Returns the error message for a request that exceeds the limit of this setting.
+pub(crate) fn rate_limit_message(setting: &str) -> String {
+    format!("rate limit exceeded: too many requests per second ({setting}), try again later")
+}
 
 /// The names of the settings, for the diagnosis of a rejected client.
 pub(crate) const ADDRESS_LIMIT: &str = "max_requests_per_address";

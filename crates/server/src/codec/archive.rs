@@ -267,10 +267,15 @@ fn read_new(files: Vec<ArchiveEntry>, metadata: &str) -> Result<Archive, Archive
             max_total_scalar_bytes: 4 * metadata.len() + (64 << 10),
         },
     };
+    let budget = options.budget.clone().unwrap_or_default();
+    let describe = |error: serde_saphyr::Error| {
+        super::yaml_limits::exceeded_limit(&error, &budget)
+            .unwrap_or_else(|| error.without_snippet().to_string())
+    };
     // As in Nacos, the top-level key can have any name.
     let document: BTreeMap<String, Vec<MetadataRow>> =
         serde_saphyr::from_str_with_options(metadata, options)
-            .map_err(|error| ArchiveError::Metadata(error.without_snippet().to_string()))?;
+            .map_err(|error| ArchiveError::Metadata(describe(error)))?;
     let rows = document.into_values().next().filter(|rows| !rows.is_empty());
     let rows =
         rows.ok_or_else(|| ArchiveError::Metadata("it lists no configurations".to_owned()))?;

@@ -33,6 +33,15 @@ pub(crate) enum ParseLimit {
     ReservedKey,
 }
 
+/// Returns the message of a parser error. That of the parser's limit on nesting lacks the number.
+pub(crate) fn describe(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    match message.strip_prefix("recursion limit exceeded") {
+        Some(position) => format!("nesting reaches the limit of 128 levels{position}"),
+        None => message,
+    }
+}
+
 /// An object or array, and its number of members.
 #[derive(Clone, Copy)]
 pub(crate) enum JsonContainer {

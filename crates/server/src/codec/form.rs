@@ -20,15 +20,19 @@ pub(crate) fn is_long_list(text: &str) -> bool {
 }
 
 /// The reason parameters cannot be parsed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FormError {
     /// A name or value is not percent-encoded UTF-8.
+    #[error("a parameter is not valid percent-encoded UTF-8")]
     Encoding,
     /// A multipart form has missing or invalid boundaries.
+    #[error("malformed multipart form")]
     Multipart,
     /// There are more than [`MAX_PAIRS`] parameters.
+    #[error("too many parameters: the limit is {MAX_PAIRS}")]
     Count,
     /// A list has more than [`MAX_LIST_ITEMS`] items.
+    #[error("too many items in a list: the limit is {MAX_LIST_ITEMS}")]
     LongList,
 }
 

@@ -13,7 +13,9 @@ use crate::codec::line_column::line_and_column;
 pub enum UnreadableContent {
     #[error("the content is not a well-formed mapping of keys to values")]
     Malformed,
-    #[error("the content is too large or too deeply nested to read by key")]
+    #[error(
+        "the content is too large or too deeply nested to read by key (limits: 1 MiB, 20,000 values, 32 levels)"
+    )]
     TooLarge,
 }
 

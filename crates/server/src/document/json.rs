@@ -68,7 +68,7 @@ fn describe(error: &serde_json::Error, text: &str) -> (String, usize) {
         return ("the comment has no closing */".to_owned(), at);
     }
     let position = format!(" at line {} column {}", error.line(), error.column());
-    (error.to_string().replace(&position, ""), at)
+    (bounded_json::describe(error).replace(&position, ""), at)
 }
 
 pub(super) fn value(text: &str, memory: usize) -> Result<Value, SyntaxError> {

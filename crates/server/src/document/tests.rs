@@ -37,6 +37,26 @@ fn json_error_names_comment_unless_another_error_follows() {
 }
 
 #[test]
+fn limit_errors_name_their_limit() {
+    let nested = |levels: usize| "[".repeat(levels) + &"]".repeat(levels);
+    let indented: String = (0..70).map(|level| " ".repeat(level) + "a:\n").collect();
+    let aliased = format!("a: &a {}\nb: {}", nested(40), nested(40).replace("[]", "[*a]"));
+    for (format, content, expected) in [
+        (Yaml, indented, "nesting exceeds the limit of 64 levels at line 65"),
+        (Yaml, nested(65), "nesting exceeds the limit of 64 levels"),
+        (Yaml, nested(5000), "nesting exceeds the limit of 64 levels"),
+        (Yaml, aliased, "nesting exceeds the limit of 64 levels"),
+        (Yaml, "---\na: 1\n".repeat(1025), "the limit of 1024 documents"),
+        (Json, nested(128), "the limit of 128 levels"),
+        (Toml, format!("a = {}", nested(100)), "the limit of 80 levels"),
+    ] {
+        let error = super::readers::values(format, content.as_bytes(), usize::MAX).unwrap_err();
+        assert!(error.to_string().contains(expected), "{expected}: {error}");
+    }
+    assert_eq!(check(Yaml, nested(64).as_bytes(), usize::MAX), Ok(()));
+}
+
+#[test]
 fn get_returns_value_of_active_profiles() {
     let text = "db: {max-size: 1, hosts: [a, b]}\nme@x: y\n---\nspring.config.activate.onProfile: p & !q\n\
                 db.maxSize: '2'\ndb.hosts: [c]\nlate: 1\nown: 1\n---\nlate: 2\n";

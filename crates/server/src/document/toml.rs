@@ -30,7 +30,13 @@ pub(super) fn parse(text: &str, memory: usize) -> Result<toml::Table, SyntaxErro
         // The parser's own messages are safe. Serde's quote an integer that exceeds 64 bits.
         let message = error.message();
         let is_serde = message.starts_with("invalid type") || message.starts_with("invalid value");
-        let reason = if is_serde { "value out of range" } else { message };
+        let reason = if is_serde {
+            "value out of range"
+        } else if message.contains("recursion") {
+            &format!("brackets or a dotted key exceed the limit of {} levels", cost::MAX_BRACKETS)
+        } else {
+            message
+        };
         let at = error.span().map_or(text.len(), |span| span.start);
         SyntaxError::new(format!("invalid TOML: {reason}"), text, at)
     })

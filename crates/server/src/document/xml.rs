@@ -41,7 +41,10 @@ const XML_MESSAGES: &[(&str, &str)] = &[
     ("Invalid processing instruction", "the XML declaration must be at the start of the document"),
     ("Invalid XML version", "invalid XML version"),
     ("Unsupported encoding", "unsupported encoding"),
-    ("This document is larger", "document is too large or too complex"),
+    (
+        "This document is larger",
+        "an element has more than 1,000 attributes, or a name or value is too long",
+    ),
 ];
 
 /// Describes an XML error with a fixed message that quotes nothing from the document.
@@ -77,7 +80,10 @@ pub(super) fn check(text: &str, memory: usize) -> Result<(), SyntaxError> {
     }
     let namespaces = text.matches("xmlns").count();
     if namespaces.saturating_mul(text.matches('<').count()) > NAMESPACES {
-        let reason = "XML has too many namespace declarations for its number of elements";
+        let reason = format!(
+            "XML has too many namespace declarations: their number times the number of tags \
+             exceeds the limit of {NAMESPACES}"
+        );
         return Err(SyntaxError::whole(reason));
     }
     if has_long_namespace(text) {

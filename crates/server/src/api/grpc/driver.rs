@@ -272,7 +272,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ConnectionDriver<S> {
                 if self.calls.iter().filter(is_stream).count() >= MAX_PUSH_STREAMS {
                     return Err(Status::new(
                         GrpcCode::ResourceExhausted,
-                        "too many push streams on this connection",
+                        format!(
+                            "too many push streams on this connection: the limit is {MAX_PUSH_STREAMS}"
+                        ),
                     ));
                 }
                 let server = self.server.clone();

@@ -18,7 +18,7 @@ use super::overload::{OVER_THRESHOLD, RejectionFormat, THROTTLE, is_temporary, n
 use super::payload::{GrpcError, JsonObject, Payload, encode_response, parts};
 use super::{Server, ai_support, fuzzy_watch, lock, naming, requested_keys};
 use crate::api::client_connections;
-use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
+use crate::api::rate_limit::{ADDRESS_LIMIT, USER_LIMIT, rate_limit_message};
 use crate::auth::{Action, AuthState, AuthUnavailable, Caller, Credentials, RequiredAccess};
 use crate::codec::json_size::escaped_bytes;
 use crate::codec::lenient_json::{JsonError, JsonFields};
@@ -176,7 +176,7 @@ fn rate_limited(
         setting,
     );
     server.app.metrics.rate_limited.inc();
-    error_output(kind, GrpcError::new(OVER_THRESHOLD, RATE_LIMITED))
+    error_output(kind, GrpcError::new(OVER_THRESHOLD, rate_limit_message(setting)))
 }
 
 fn error_output(kind: RequestKind, rejection: GrpcError) -> HandlerOutput {

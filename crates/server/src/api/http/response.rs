@@ -36,7 +36,7 @@ use crate::api::params::allowed;
 use crate::auth::Denied;
 use crate::codec::date::iso8601;
 use crate::codec::excerpt::{limit_message, limit_messages};
-use crate::codec::form::{FormError, MAX_LIST_ITEMS, MAX_PAIRS};
+use crate::codec::form::FormError;
 use crate::domain::operation::error::OperationError;
 use crate::platform::clock;
 use crate::platform::memory_budget::BudgetPermit;
@@ -194,14 +194,7 @@ pub(crate) fn invalid(message: &str) -> EarlyResponse {
 
 /// Returns the v1 error for parameters that cannot be parsed.
 pub(crate) fn malformed(reason: FormError) -> EarlyResponse {
-    match reason {
-        FormError::Encoding => invalid("a parameter is not valid percent-encoded UTF-8"),
-        FormError::Multipart => invalid("malformed multipart form"),
-        FormError::LongList => {
-            invalid(&format!("too many items in a list: the limit is {MAX_LIST_ITEMS}"))
-        }
-        FormError::Count => invalid(&format!("too many parameters: the limit is {MAX_PAIRS}")),
-    }
+    invalid(&reason.to_string())
 }
 
 /// Returns an error in the format of Nacos's parameter check, which runs before the controllers.

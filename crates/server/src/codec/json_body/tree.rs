@@ -28,7 +28,7 @@ pub(super) fn build(json: &[u8]) -> Result<Value, BodyError> {
         } else if error.is_eof() {
             failure.with_fault(BodyFault::Truncated)
         } else {
-            failure.with_fault(BodyFault::Syntax(error.to_string()))
+            failure.with_fault(BodyFault::Syntax(crate::codec::bounded_json::describe(&error)))
         }
     })
 }

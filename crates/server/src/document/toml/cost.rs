@@ -18,7 +18,7 @@ const NODE_ENTRIES: usize = 11;
 /// Any further entry or array element, or the first allocation of an array.
 const ENTRY_BYTES: usize = 224;
 /// The nesting at which the `toml` crate stops.
-const MAX_BRACKETS: u32 = 80;
+pub(super) const MAX_BRACKETS: u32 = 80;
 
 #[derive(Default)]
 struct TomlMeter<'a> {

@@ -9,6 +9,7 @@ use serde_saphyr::{Error, MessageFormatter, UserMessageFormatter};
 
 use crate::codec::line_column::byte_offset;
 use crate::codec::yaml_cost::{self, YamlOutput};
+use crate::codec::yaml_limits::exceeded_limit;
 use crate::document::error::SyntaxError;
 
 /// Returns the documents that are not empty. Empty content is `null`, so that a schema checks it.
@@ -34,8 +35,10 @@ pub(in crate::document) fn parse<T: DeserializeOwned>(
         },
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
     };
+    let budget = options.budget.clone().unwrap_or_default();
     serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
-        let message = error.without_snippet().render_with_formatter(&YamlFormatter);
+        let message = exceeded_limit(&error, &budget)
+            .unwrap_or_else(|| error.without_snippet().render_with_formatter(&YamlFormatter));
         let reason = format!("invalid YAML: {message}");
         let Some(at) = error.location() else { return SyntaxError::whole(reason) };
         let from_1 = |number: u64| usize::try_from(number).unwrap_or(usize::MAX).saturating_sub(1);
@@ -68,10 +71,6 @@ impl MessageFormatter for YamlFormatter {
                 | Error::IndentationError { .. }
                 | Error::ContainerEndMismatch { .. }
                 | Error::RecursiveReferencesRequireWeakTypes { .. }
-                | Error::Budget { .. }
-                | Error::AliasReplayLimitExceeded { .. }
-                | Error::AliasExpansionLimitExceeded { .. }
-                | Error::AliasReplayStackDepthExceeded { .. }
         );
         if !is_safe {
             return Cow::Borrowed("unsupported value or tag");

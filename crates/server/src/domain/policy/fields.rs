@@ -22,7 +22,7 @@ pub fn parse_json(content: &[u8]) -> Result<Value, InvalidPolicy> {
         .and_then(|NoRepeatedFields| bounded_json::parse(content, REQUEST_MEMORY));
     parsed.map_err(|error| InvalidPolicy {
         position: Some(TextPosition { line: error.line().max(1), column: error.column().max(1) }),
-        ..InvalidPolicy::new("", format!("invalid JSON: {error}"))
+        ..InvalidPolicy::new("", format!("invalid JSON: {}", bounded_json::describe(&error)))
     })
 }
 

@@ -248,7 +248,7 @@ mod tests {
         for (content, line, reason) in [
             ("{\r\n\"rules\": [,]}", 2, "invalid JSON"),
             ("{\"rules\": [{\"approvals\": 1,\n\"approvals\": 0}]}", 2, "field \"approvals\""),
-            (&deep, 1, "recursion limit"),
+            (&deep, 1, "limit of 128 levels"),
         ] {
             let error = parse_new(content.as_bytes()).unwrap_err();
             assert_eq!(error.position.map(|it| it.line), Some(line), "{error}");

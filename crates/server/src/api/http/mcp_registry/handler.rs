@@ -18,7 +18,7 @@ use crate::api::http::request::{client_address, forwarded};
 use crate::api::http::response::budget::charge_to_budget;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{PLAIN_JSON, Response, STARTING, json, respond, set_retry_after};
-use crate::api::rate_limit::RATE_LIMITED;
+use crate::api::rate_limit::{ADDRESS_LIMIT, rate_limit_message};
 use crate::api::state::{App, ScanError};
 use crate::codec::form::{Form, FormParams};
 use crate::domain::ai::catalog::{
@@ -46,7 +46,7 @@ enum McpRegistryError {
     ReadOnly,
     #[error("invalid {name}: expected {expected}")]
     Parameter { name: &'static str, expected: &'static str },
-    #[error("{RATE_LIMITED}")]
+    #[error("{}", rate_limit_message(ADDRESS_LIMIT))]
     RateLimited,
     #[error("{STARTING}")]
     Starting,

@@ -27,7 +27,7 @@ use crate::api::http::response::{
 };
 use crate::api::http::routes::RouteSpec;
 use crate::api::http::routes::handler_id::HandlerId;
-use crate::api::rate_limit::{ADDRESS_LIMIT, RATE_LIMITED, USER_LIMIT};
+use crate::api::rate_limit::{ADDRESS_LIMIT, USER_LIMIT, rate_limit_message};
 use crate::api::state::App;
 use crate::auth::credentials::request_signing;
 use crate::auth::{
@@ -145,7 +145,7 @@ where
 fn rate_limited(app: &App, client: ClientIdentity, setting: &'static str) -> Response {
     app.client_activity.record_rate_limit(client, ChannelKind::HttpRequests, setting);
     app.metrics.rate_limited.inc();
-    let mut response = with_cause(StatusCode::TOO_MANY_REQUESTS, RATE_LIMITED);
+    let mut response = with_cause(StatusCode::TOO_MANY_REQUESTS, &rate_limit_message(setting));
     set_retry_after(&mut response);
     response
 }

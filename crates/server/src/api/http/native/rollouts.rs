@@ -82,7 +82,7 @@ impl From<RolloutError> for EarlyResponse {
 
 fn parse_query(parts: &Parts) -> Result<FormParams<'_>, RolloutError> {
     FormParams::parse(parts.uri.query().unwrap_or_default(), Form::None)
-        .map_err(|_| RolloutError::invalid("query", "malformed or too many parameters"))
+        .map_err(|reason| RolloutError::invalid("query", reason.to_string()))
 }
 
 /// Returns the `{id}` segment of the path.

@@ -97,7 +97,9 @@ pub enum PromotionObstacle {
     MalformedSource(MalformedMapping),
     #[error("the target is {0}")]
     MalformedTarget(MalformedMapping),
-    #[error("the content is too large or too deeply nested to compare by key")]
+    #[error(
+        "the content is too large or too deeply nested to compare by key (limits: 1 MiB, 20,000 values, 32 levels)"
+    )]
     TooLarge,
     #[error("the content is encrypted by its clients, so the server cannot read its keys")]
     Encrypted,

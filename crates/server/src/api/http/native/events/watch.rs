@@ -11,6 +11,7 @@ use hyper::http::request::Parts;
 use serde_json::json;
 use tokio::time::Instant;
 
+use crate::api::http::native::pipeline::parameters::malformed;
 use crate::api::http::native::pipeline::reply::{NativeResult, bad_request, coded_error, failed};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::ApiErrorCode;
@@ -49,8 +50,6 @@ struct WatchRequest {
 
 impl WatchRequest {
     fn parse(parts: &Parts) -> NativeResult<Self> {
-        let malformed =
-            |_| bad_request("the query is not valid percent-encoded UTF-8, or too long");
         let query = parts.uri.query().unwrap_or_default();
         let params = FormParams::parse(query, Form::None).map_err(malformed)?;
         let text = |name: &str| -> NativeResult<Option<String>> {

@@ -179,11 +179,7 @@ pub(crate) fn key_name(text: &str) -> NativeResult<KeyName> {
 }
 
 pub(crate) fn malformed(reason: FormError) -> EarlyResponse {
-    bad_request(match reason {
-        FormError::Encoding => "a parameter is not valid percent-encoded UTF-8",
-        FormError::Multipart => "malformed multipart form",
-        FormError::Count | FormError::LongList => "too many parameters",
-    })
+    bad_request(&reason.to_string())
 }
 
 pub(crate) fn invalid_cursor() -> EarlyResponse {

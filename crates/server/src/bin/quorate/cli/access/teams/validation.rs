@@ -155,7 +155,7 @@ impl<'a> FileCheck<'a, '_, '_> {
         } else if name.is_empty() || !name.chars().all(|it| is_key_character(it) && it != ':') {
             "use only letters, digits, _ - and ."
         } else if name.len() > DataId::MAX_CHARS {
-            "it is too long"
+            &format!("it is too long; the limit is {} bytes", DataId::MAX_CHARS)
         } else {
             return;
         };
@@ -192,7 +192,7 @@ impl<'a> FileCheck<'a, '_, '_> {
         } else if is_registry {
             "it holds the MCP servers or agents of all teams"
         } else if group.len() > Group::MAX_CHARS {
-            "it is too long"
+            &format!("it is too long; the limit is {} bytes", Group::MAX_CHARS)
         } else {
             return;
         };

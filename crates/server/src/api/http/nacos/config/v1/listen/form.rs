@@ -124,7 +124,11 @@ fn parse_keys(text: &str, limit: usize) -> Result<ListenedKeys, EarlyResponse> {
             }
         }
         if keys.len() + invalid_count > limit {
-            return Err(invalid_listening_configs());
+            // The message starts like Nacos's, for which operators search their clients' logs.
+            return Err(invalid(&format!(
+                "invalid probeModify: a long poll may have at most {limit} configurations \
+                 (max_keys_per_poll)"
+            )));
         }
     }
     let count = keys.len() + invalid_count;

@@ -75,7 +75,11 @@ fn poll_errors_match_nacos() {
             "Param 'dataId' is illegal, illegal characters should not appear in the param.\r\n",
         ),
         ("d^2G^2^2a.b^1", 400, "Param 'namespaceId/tenant' is illegal, illegal characters"),
-        ("a^2G^2^1b^2G^2^1c^2G^2^1", 400, "caused: invalid probeModify;"),
+        (
+            "a^2G^2^1b^2G^2^1c^2G^2^1",
+            400,
+            "caused: invalid probeModify: a long poll may have at most 2 ",
+        ),
     ] {
         let (actual, text) = parsed(listening, &[], 2).expect_err(listening);
         assert_eq!(actual, status, "{listening}: {text}");

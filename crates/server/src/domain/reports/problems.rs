@@ -77,8 +77,9 @@ async fn check_data(query: &ProblemQuery<'_>) -> ProblemReport {
     let owned_viewer = viewer.clone();
     let namespace = query.namespace.map(str::to_owned);
     let check_rollouts = move || {
-        let mut problems = rollouts::check(&state, &owned_viewer, clock::unix_ms());
-        problems.extend(policies::check(&state, &owned_viewer, namespace.as_deref()));
+        let namespace = namespace.as_deref();
+        let mut problems = rollouts::check(&state, &owned_viewer, namespace, clock::unix_ms());
+        problems.extend(policies::check(&state, &owned_viewer, namespace));
         problems
     };
     let check_clients = async {

@@ -1,10 +1,12 @@
 //! Finds and lists rollouts, and reads the versions before and after their changes.
 
+use memchr::memmem::Finder;
 use quorate_core::command::{ChangeItem, ConfigMetadata, Publish};
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::history::HistoryPayload;
+use quorate_core::model::kv::KvEntry;
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -18,6 +20,7 @@ use super::storage::{self, RolloutPhase, StoredRollout};
 use crate::auth::{Action, Caller};
 use crate::domain::config::masking::ContentVersion;
 use crate::domain::config::{history, stored_metadata};
+use crate::domain::events::retention::namespace_of;
 use crate::domain::operation::error::OperationError;
 
 /// Returns a rollout if the caller may see all of its configs.
@@ -69,6 +72,13 @@ impl RolloutFilter {
     }
 }
 
+/// Returns false if a rollout's record is outside `namespace`, or in a namespace that the caller cannot
+/// access. This does not decode the record.
+pub(crate) fn may_be_listed(entry: &KvEntry, caller: &Caller, namespace: Option<&str>) -> bool {
+    let own = namespace_of(&entry.value);
+    namespace.is_none_or(|it| it == own) && caller.can_access_namespace(&own)
+}
+
 /// Returns up to `limit` rollouts whose configs the caller may all see, newest first. Blocking.
 pub(crate) fn list(
     state: &State,
@@ -82,9 +92,15 @@ pub(crate) fn list(
     let phases = RolloutPhase::ALL.into_iter().filter(is_requested);
     let mut entries: Vec<_> = phases.flat_map(|phase| phase.entries(state)).collect();
     entries.sort_unstable_by_key(|(id, _)| std::cmp::Reverse(*id));
+    // Searching a record is much faster than decoding it.
+    let names = [&filter.group, &filter.data_id].into_iter().flatten();
+    let names = Vec::from_iter(names.map(|name| Finder::new(name)));
+    let namespace = filter.namespace.as_ref().map(NamespaceId::as_str);
     entries
         .into_iter()
         .filter(|(id, _)| filter.after.is_none_or(|after| *id < after))
+        .filter(|(_, entry)| may_be_listed(entry, caller, namespace))
+        .filter(|(_, entry)| names.iter().all(|name| name.find(&entry.value).is_some()))
         .filter_map(|(_, entry)| StoredRollout::decode(entry))
         .filter(|stored| filter.matches(&stored.rollout))
         .filter(|stored| stored.rollout.is_listed_for(caller))
@@ -209,7 +225,7 @@ pub(crate) fn rolled_back_content(
     md5: Md5,
 ) -> Option<ContentVersion> {
     // Searching a record is much faster than decoding it.
-    let finder = memchr::memmem::Finder::new(key.data_id());
+    let finder = Finder::new(key.data_id());
     let ended = RolloutPhase::Ended.entries(state).filter(|it| finder.find(&it.1.value).is_some());
     let contents = ended.filter_map(|(id, entry)| {
         let items = storage::contents(state, id)?;

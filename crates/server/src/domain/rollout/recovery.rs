@@ -42,7 +42,7 @@ pub(super) async fn run(driver: &RolloutDriver, integrations: &Integrations) {
         }
         let state = driver.node.store().snapshot();
         let since_ms = driver.node.date().0.saturating_sub(WINDOW_MS);
-        let mut open = storage::recent_or_unrecovered(&state, since_ms);
+        let mut open = storage::recent_or_unrecovered(&state, since_ms, |_| true);
         open.retain(|StoredRollout { rollout, .. }| {
             rollout.strategy.has_probe()
                 && rollout.cause.as_ref().is_some_and(|it| !it.restart_addresses.is_empty())

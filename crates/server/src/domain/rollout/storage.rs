@@ -123,9 +123,14 @@ pub(crate) fn config_keys(node: &Node, id: u64) -> Option<Vec<GroupKey>> {
     StoredRollout::find(&node.store().snapshot(), id).map(|stored| stored.rollout.keys())
 }
 
-/// Returns the rollouts that have ended since a time or have unrecovered clients, newest first.
-pub(crate) fn recent_or_unrecovered(state: &State, since_ms: u64) -> Vec<StoredRollout> {
+/// Returns the selected rollouts that have ended since a time or have unrecovered clients, newest first.
+pub(crate) fn recent_or_unrecovered(
+    state: &State,
+    since_ms: u64,
+    is_selected: impl Fn(&KvEntry) -> bool,
+) -> Vec<StoredRollout> {
     let mut ended: Vec<_> = RolloutPhase::Ended.entries(state).map(|(_, entry)| entry).collect();
+    ended.retain(|entry| is_selected(entry));
     ended.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.create_revision));
     // Searching an old record is much faster than decoding it.
     let finder = memchr::memmem::Finder::new(r#""unrecovered":[""#);

@@ -1,11 +1,13 @@
 //! Finds recent automatic rollbacks, their unrecovered clients, and rollouts that need a decision.
 
+use quorate_core::model::kv::KvEntry;
 use quorate_core::store::State;
 
 use super::report::{Problem, ProblemSeverity, ProblemSubject};
 use crate::auth::Caller;
 use crate::domain::rollout::client_addresses;
 use crate::domain::rollout::progress::{PauseReason, RolloutState};
+use crate::domain::rollout::query::may_be_listed;
 use crate::domain::rollout::record::Rollout;
 use crate::domain::rollout::storage::{self, RolloutPhase, StoredRollout};
 
@@ -15,12 +17,20 @@ const ROLLBACK_WINDOW_MS: u64 = 3_600_000;
 const LONG_PAUSE_MS: u64 = 3_600_000;
 
 /// Returns the problems of the rollouts that the viewer may see. Blocking.
-pub(super) fn check(state: &State, viewer: &Caller, now: u64) -> Vec<Problem> {
-    storage::recent_or_unrecovered(state, now.saturating_sub(ROLLBACK_WINDOW_MS))
+pub(super) fn check(
+    state: &State,
+    viewer: &Caller,
+    namespace: Option<&str>,
+    now: u64,
+) -> Vec<Problem> {
+    let is_selected = |entry: &KvEntry| may_be_listed(entry, viewer, namespace);
+    let phases = [RolloutPhase::Pending, RolloutPhase::Active].into_iter();
+    let open =
+        phases.flat_map(|phase| phase.entries(state)).filter(|(_, entry)| is_selected(entry));
+    storage::recent_or_unrecovered(state, now.saturating_sub(ROLLBACK_WINDOW_MS), is_selected)
         .into_iter()
         .filter(|stored| stored.rollout.has_unrecovered() || !is_superseded(state, stored))
-        .chain(RolloutPhase::Pending.rollouts(state))
-        .chain(RolloutPhase::Active.rollouts(state))
+        .chain(open.filter_map(|(_, entry)| StoredRollout::decode(entry)))
         .filter(|stored| stored.rollout.is_listed_for(viewer))
         .filter_map(|stored| problem(client_addresses::shown_to(viewer, stored.rollout), now))
         .collect()

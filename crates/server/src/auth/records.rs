@@ -252,11 +252,40 @@ pub(crate) fn all<T: DeserializeOwned>(
     state: &State,
     table: Table,
 ) -> impl Iterator<Item = (&str, T, Revision)> {
-    state.kv_entries_with_prefix(table, "").filter_map(|(key, entry)| {
+    containing(state, table, &[])
+}
+
+/// Like [`all`], but only the records that have `text` as one of their strings.
+pub(crate) fn mentioning<'a, T: DeserializeOwned>(
+    state: &'a State,
+    table: Table,
+    text: &str,
+) -> impl Iterator<Item = (&'a str, T, Revision)> + use<'a, T> {
+    containing(state, table, &serde_json::to_vec(text).unwrap_or_default())
+}
+
+/// Parses only the records that contain `json`. Searching a record is much faster than parsing it.
+fn containing<'a, T: DeserializeOwned>(
+    state: &'a State,
+    table: Table,
+    json: &[u8],
+) -> impl Iterator<Item = (&'a str, T, Revision)> + use<'a, T> {
+    let finder = memchr::memmem::Finder::new(json).into_owned();
+    state.kv_entries_with_prefix(table, "").filter_map(move |(key, entry)| {
+        finder.find(&entry.value)?;
         let value = serde_json::from_slice(&entry.value).ok()?;
         // Skip expired entries.
         state.kv_entry(key).map(|_| (&*key.name, value, entry.modify_revision))
     })
+}
+
+/// Returns the ID, value and modification revision of each API token of a user.
+pub(crate) fn tokens_of<'a>(
+    state: &'a State,
+    user: &'a str,
+) -> impl Iterator<Item = (&'a str, ApiToken, Revision)> {
+    let tokens = mentioning::<ApiToken>(state, Table::Token, user);
+    tokens.filter(move |(_, token, _)| token.user == user)
 }
 
 /// Returns the name, value and modification revision of every role mapping.

@@ -75,10 +75,16 @@ pub(crate) async fn unbind(
 
 /// Returns the writes of [`unbind`].
 pub(super) fn unbinding_writes(state: &State, role: &str, name: Option<&str>) -> Vec<KvOp> {
-    let bound = records::all::<User>(state, Table::User).filter(|(user, record, _)| {
-        record.roles.contains(role) && name.is_none_or(|name| name == *user)
-    });
-    let mut writes: Vec<_> = bound
+    let users: Vec<(&str, User, _)> = match name {
+        Some(name) => {
+            let user = read_versioned::<User>(state, &user_key(name));
+            Vec::from_iter(user.map(|(record, revision)| (name, record, revision)))
+        }
+        None => records::mentioning(state, Table::User, role).collect(),
+    };
+    let mut writes: Vec<_> = users
+        .into_iter()
+        .filter(|(_, record, _)| record.roles.contains(role))
         .map(|(user, mut record, revision)| {
             record.roles.remove(role);
             put(user_key(user), &record, Some(revision))

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_core::model::kv::{KvOp, Mutation, Table};
+use quorate_core::model::kv::{KvKey, KvOp, Mutation, Table};
 use quorate_core::store::State;
-use quorate_core::time::to_millis;
+use quorate_core::time::{Revision, to_millis};
 use quorate_raft::node::Node;
+use serde::de::DeserializeOwned;
 
 use super::name_rules::check_name;
 use super::offboarding;
@@ -14,7 +15,8 @@ pub(crate) use super::transaction::{AccessChangeError, AccessTransaction};
 use super::transaction::{delete_op, invalid, read_versioned};
 use crate::auth::credentials::tokens::{api_token, api_token_id, random_id, token_digest};
 use crate::auth::records::{
-    self, ApiToken, AuthMode, Credential, ModeRecord, Role, User, mode_key, token_key, user_key,
+    self, ApiToken, AuthMode, Credential, ModeRecord, Role, User, mode_key, role_key, token_key,
+    user_key,
 };
 use crate::auth::{ANONYMOUS_ROLE, Auth, DNS_ROLE, MAX_PASSWORD_BYTES};
 use crate::domain::operation::error::OperationError;
@@ -174,9 +176,8 @@ pub(crate) async fn set_password(
             user.credentials.drain(..user.credentials.len().saturating_sub(MAX_PASSWORDS - 1));
             user.credentials.extend(fresh.clone());
             let mut writes = vec![put(key, &user, Some(revision))];
-            let tokens = records::all::<ApiToken>(state, Table::Token);
-            for (id, old, revision) in tokens.filter(|(_, it, _)| it.user == name && it.is_password)
-            {
+            let tokens = records::tokens_of(state, name);
+            for (id, old, revision) in tokens.filter(|(_, it, _)| it.is_password) {
                 let ends = state.kv_entry(&token_key(id)).and_then(|entry| entry.expires);
                 if overlap_ms == 0 {
                     writes.push(delete_op(token_key(id), revision));
@@ -305,8 +306,7 @@ pub(super) fn removal_writes(state: &State, name: &str) -> Result<Vec<KvOp>, Acc
     if is_last_admin(state, name, &user) {
         return invalid(format!("cannot delete admin: {name}"));
     }
-    let tokens = records::all::<ApiToken>(state, Table::Token);
-    let tokens = tokens.filter(|(_, token, _)| token.user == name);
+    let tokens = records::tokens_of(state, name);
     let mut writes: Vec<_> =
         tokens.map(|(id, _, revision)| delete_op(token_key(id), revision)).collect();
     writes.push(delete_op(key, revision));
@@ -370,7 +370,8 @@ pub(crate) async fn revoke_token(
         .await
 }
 
-/// A snapshot of all users, roles and API tokens.
+/// A snapshot of users, roles and API tokens.
+#[derive(Default)]
 pub(crate) struct AccessRecords {
     pub(crate) mode: Option<AuthMode>,
     pub(crate) users: Vec<(String, User)>,
@@ -380,16 +381,48 @@ pub(crate) struct AccessRecords {
     pub(crate) orphaned_tokens: BTreeSet<String>,
 }
 
-pub(crate) fn list(node: &Node) -> AccessRecords {
+/// The records that a listing has.
+#[derive(Debug)]
+pub(crate) enum AccessSelection {
+    All,
+    /// A user, and the user's tokens.
+    User(String),
+    Role(String),
+    Token(String),
+}
+
+pub(crate) fn list(node: &Node, selection: &AccessSelection) -> AccessRecords {
     let state = node.store().snapshot();
     let record: Option<ModeRecord> = records::read(&state, &mode_key());
-    let orphaned = records::all::<ApiToken>(&state, Table::Token)
-        .filter(|(id, token, _)| offboarding::is_creator_removed(&state, id, token));
-    AccessRecords {
-        orphaned_tokens: orphaned.map(|(id, ..)| id.to_owned()).collect(),
-        mode: record.and_then(|record| record.mode),
-        users: records::all(&state, Table::User).map(|(name, it, _)| (name.into(), it)).collect(),
-        roles: records::all(&state, Table::Role).map(|(name, it, _)| (name.into(), it)).collect(),
-        tokens: records::all(&state, Table::Token).map(|(id, it, _)| (id.into(), it)).collect(),
+    let mut found =
+        AccessRecords { mode: record.and_then(|it| it.mode), ..AccessRecords::default() };
+    match selection {
+        AccessSelection::All => {
+            found.users = with_names(records::all(&state, Table::User));
+            found.roles = with_names(records::all(&state, Table::Role));
+            found.tokens = with_names(records::all(&state, Table::Token));
+        }
+        AccessSelection::User(name) => {
+            found.users.extend(read_named::<User>(&state, &user_key(name)));
+            found.tokens = with_names(records::tokens_of(&state, name));
+        }
+        AccessSelection::Role(name) => {
+            found.roles.extend(read_named::<Role>(&state, &role_key(name)))
+        }
+        AccessSelection::Token(id) => {
+            found.tokens.extend(read_named::<ApiToken>(&state, &token_key(id)))
+        }
     }
+    let tokens = found.tokens.iter();
+    let orphaned = tokens.filter(|(id, token)| offboarding::is_creator_removed(&state, id, token));
+    found.orphaned_tokens = orphaned.map(|(id, _)| id.clone()).collect();
+    found
+}
+
+fn with_names<'a, T>(records: impl Iterator<Item = (&'a str, T, Revision)>) -> Vec<(String, T)> {
+    records.map(|(name, record, _)| (name.to_owned(), record)).collect()
+}
+
+fn read_named<T: DeserializeOwned>(state: &State, key: &KvKey) -> Option<(String, T)> {
+    Some((key.name.to_string(), records::read(state, key)?))
 }

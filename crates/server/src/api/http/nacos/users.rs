@@ -184,7 +184,7 @@ async fn run(
         UsersOperation::HasPermission => {
             let role = required("role")?;
             let requested = permission()?;
-            let all = users::list(node).roles;
+            let all = users::list(node, &users::AccessSelection::All).roles;
             let existing = all.iter().find(|(name, _)| *name == role);
             let is_it = |it: &Permission| {
                 it.resource == requested.resource
@@ -264,7 +264,7 @@ fn listed(
     let fits = |requested: &str, value: &str| {
         requested.is_empty() || requested == value || is_blur && matches(requested, value)
     };
-    let all = users::list(node);
+    let all = users::list(node, &users::AccessSelection::All);
     let rows: Vec<Value> = match operation {
         UsersOperation::Names => {
             let names = all.users.into_iter().map(|(user, _)| user);

@@ -18,7 +18,7 @@ use hyper::StatusCode;
 use hyper::http::request::Parts;
 use serde::Serialize;
 
-use crate::api::http::native::pipeline::reply::{Json, NativeResult, ok};
+use crate::api::http::native::pipeline::reply::{Json, NativeResult, bad_request, ok};
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, malformed, missing};
@@ -37,6 +37,7 @@ use crate::codec::json_body;
 use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::affected_clients::{self, AffectedClients};
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
+use crate::domain::access::users::AccessSelection;
 use crate::domain::access::withdrawal::AccessWithdrawal;
 use crate::domain::access::{import, issuers, mode, roles, typo_warnings, users};
 use crate::domain::operation::peer_query::PeerResponses;
@@ -48,8 +49,6 @@ const IMPORT_MEMORY: usize = 64 << 20;
 
 /// Maximum number of denials listed in an error message.
 const MAX_LISTED_DENIALS: usize = 20;
-/// The query string that makes `GET /quorate/v1/access` also return when each token was last used.
-const WITH_USES: &str = "uses=true";
 const NOT_A_WITHDRAWAL: &str =
     "only removeUser, unbind, revoke, import and setDisabled with isDisabled=true have a preview";
 const NO_SECRET: &str = "cannot enforce access control without a cluster secret, because nodes would reject each \
@@ -57,8 +56,17 @@ const NO_SECRET: &str = "cannot enforce access control without a cluster secret,
 
 /// Lists the users, roles, tokens and OIDC providers.
 pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<AccessList>> {
-    let with_uses = request.query() == WITH_USES;
-    Ok(ok(&summarize(&request.app, with_uses).await))
+    let parameters = request.parameters()?;
+    let with_uses = parameters.0.is("uses", "true");
+    let names = (parameters.text("user")?, parameters.text("role")?, parameters.text("token")?);
+    let selection = match names {
+        (None, None, None) => AccessSelection::All,
+        (Some(name), None, None) => AccessSelection::User(name.into_owned()),
+        (None, Some(name), None) => AccessSelection::Role(name.into_owned()),
+        (None, None, Some(id)) => AccessSelection::Token(id.into_owned()),
+        _ => return Err(bad_request("use only one of user, role and token")),
+    };
+    Ok(ok(&summarize(&request.app, &selection, with_uses).await))
 }
 
 /// Lists the requests that were denied or would be.
@@ -150,10 +158,10 @@ async fn last_used(app: &App) -> BTreeMap<String, u64> {
     latest
 }
 
-async fn summarize(app: &App, with_uses: bool) -> AccessList {
+async fn summarize(app: &App, selection: &AccessSelection, with_uses: bool) -> AccessList {
     let last_used = if with_uses { last_used(app).await } else { BTreeMap::new() };
     let users::AccessRecords { mode, users, roles, tokens, orphaned_tokens } =
-        users::list(&app.node);
+        users::list(&app.node, selection);
     let passwords = tokens.iter().filter(|(_, token)| token.is_password);
     let passwords: BTreeSet<&str> = passwords.map(|(_, token)| &*token.user).collect();
     let now = clock::unix_ms();
@@ -412,10 +420,13 @@ pub(crate) mod docs {
             "listAccess",
             "List users, roles, API tokens and identity providers",
         )
-        .param(Param::flag(
-            "uses",
-            "Also ask all nodes when each token was last used. Must be the only parameter.",
+        .param(Param::flag("uses", "Also ask all nodes when each token was last used"))
+        .param(Param::text(
+            "user",
+            "Of the users, roles and tokens, list only this user and its tokens",
         ))
+        .param(Param::text("role", "Instead of user: list only this role"))
+        .param(Param::text("token", "Instead of user: list only the token with this ID"))
         .response(200, "The access control records, without secrets")
     }
 

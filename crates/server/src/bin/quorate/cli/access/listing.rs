@@ -7,6 +7,7 @@ use quorate::api::native_types::access::{
     AccessList, DenialList, IssuerSummary, RoleSummary, TokenSummary, UserSummary,
 };
 use quorate::codec::date::iso8601;
+use quorate::codec::form::encoded;
 
 use super::PATH;
 use crate::cli::context::CommandContext;
@@ -31,21 +32,35 @@ type ReceivedAccess = AccessList<
     Received<IssuerSummary>,
 >;
 
-async fn fetch(ctx: &CommandContext, kind: AccessListing) -> Result<Received<ReceivedAccess>> {
+/// Fetches all records, or at least the one of this kind that has a name or ID.
+async fn fetch(
+    ctx: &CommandContext,
+    kind: AccessListing,
+    name: Option<&str>,
+) -> Result<Received<ReceivedAccess>> {
+    let filter = match kind {
+        AccessListing::Users => Some("user"),
+        AccessListing::Roles => Some("role"),
+        AccessListing::Tokens => Some("token"),
+        AccessListing::Issuers | AccessListing::Status => None,
+    };
+    let filter = filter.zip(name).map(|(filter, name)| format!("{filter}={}", encoded(name)));
     // `uses=true` requests the time of each token's last use.
-    let query = if kind == AccessListing::Tokens { "?uses=true" } else { "" };
-    ctx.server.get_json(&format!("{PATH}{query}")).await
+    let uses = (kind == AccessListing::Tokens).then(|| "uses=true".to_owned());
+    let query = Vec::from_iter(uses.into_iter().chain(filter)).join("&");
+    let separator = if query.is_empty() { "" } else { "?" };
+    ctx.server.get_json(&format!("{PATH}{separator}{query}")).await
 }
 
 /// Lists the records of one kind.
 pub(super) async fn list(ctx: &CommandContext, kind: AccessListing) -> Result<String> {
-    let response = fetch(ctx, kind).await?;
+    let response = fetch(ctx, kind, None).await?;
     Ok(ctx.format_result(&response, format_table(&response, kind)))
 }
 
 /// Lists the tokens that a user created.
 pub(super) async fn list_tokens_by(ctx: &CommandContext, user: &str) -> Result<String> {
-    let mut access = fetch(ctx, AccessListing::Tokens).await?.into_inner();
+    let mut access = fetch(ctx, AccessListing::Tokens, None).await?.into_inner();
     let unknown = access.tokens.iter().filter(|it| it.creator.is_none()).count();
     if unknown > 0 {
         let count = pluralize(unknown, "token");
@@ -69,7 +84,7 @@ pub(super) async fn list_tokens_by(ctx: &CommandContext, user: &str) -> Result<S
 
 /// Shows the record that has this name or ID.
 pub(super) async fn get(ctx: &CommandContext, kind: AccessListing, name: &str) -> Result<String> {
-    let mut access = fetch(ctx, kind).await?.into_inner();
+    let mut access = fetch(ctx, kind, Some(name)).await?.into_inner();
     let (noun, json) = match kind {
         AccessListing::Users | AccessListing::Status => {
             ("user", select(&mut access.users, |it| it.name == name))

@@ -5,6 +5,7 @@ mod access;
 mod gray_and_listeners;
 mod notes;
 mod revision_header;
+mod selective;
 mod services;
 mod stale_header;
 mod status;

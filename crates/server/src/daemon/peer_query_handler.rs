@@ -286,13 +286,16 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
             app.timeline.flush(std::slice::from_ref(service)).await
         }
         TimelineQuery::ServiceActivity(services) => app.timeline.flush(services).await,
-        TimelineQuery::Turnover => app.timeline.flush(&[]).await,
+        TimelineQuery::Turnover | TimelineQuery::TurnoverIn(_) => app.timeline.flush(&[]).await,
     }
     let report = move || match query {
         TimelineQuery::ServiceEvents(service) => {
             SERVICE_EVENTS.encode(&app.timeline.local_events(&service))
         }
-        TimelineQuery::Turnover => TURNOVER.encode(&app.timeline.local_turnover()),
+        TimelineQuery::Turnover => TURNOVER.encode(&app.timeline.local_turnover(None)),
+        TimelineQuery::TurnoverIn(namespaces) => {
+            TURNOVER.encode(&app.timeline.local_turnover(Some(&namespaces)))
+        }
         TimelineQuery::ServiceActivity(services) => {
             let found = activity::local_activity(&app.naming, &app.timeline, &app.usage, services);
             SERVICE_ACTIVITY.encode(&found)

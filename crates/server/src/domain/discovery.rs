@@ -5,6 +5,7 @@
 //! - [`connection_instances`], [`metadata_edit`]: a connection's deregistrations, and metadata edits.
 //! - [`settings_edit`]: changes single settings of a service, whereas [`services`] replaces them.
 //! - [`search`], [`publishers`], [`service_info`], [`instance_list`]: queries and cached instance lists.
+//! - [`serving`]: the services that a scan for problems can skip.
 //! - [`draining`]: the precedence of operators, applications and heartbeats over `enabled`.
 //! - [`unhealthy_cause`]: the reason that an instance is unhealthy.
 //! - [`timeline`]: the changes of each service's instances, with their causes.
@@ -34,6 +35,7 @@ pub(crate) mod publishers;
 pub mod search;
 pub(crate) mod service_info;
 pub(crate) mod services;
+pub(crate) mod serving;
 pub(crate) mod settings_edit;
 pub(crate) mod state;
 pub(crate) mod subscribe;

@@ -85,8 +85,8 @@ fn assert_response(query: &PeerQuery, json: &Value) {
         PeerQuery::Timeline(TimelineQuery::ServiceEvents(service)) => {
             check_for_result(|timeline: &ServiceTimeline| timeline.local_events(service))
         }
-        PeerQuery::Timeline(TimelineQuery::Turnover) => {
-            check_for_result(ServiceTimeline::local_turnover)
+        PeerQuery::Timeline(TimelineQuery::Turnover | TimelineQuery::TurnoverIn(_)) => {
+            check_for_result(|timeline: &ServiceTimeline| timeline.local_turnover(None))
         }
         PeerQuery::Timeline(TimelineQuery::ServiceActivity(_)) => {
             assert_round_trip::<BTreeMap<ServiceKey, ServiceActivity>>

@@ -11,7 +11,7 @@
 //! Names are resolved among the services that the `dns` role may read, so no response depends on
 //! any other service.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,6 +91,8 @@ impl Resource for QueriedName {
 #[derive(Debug, Default)]
 struct NameIndex {
     names: HashMap<String, Option<ServiceKey>>,
+    /// The known services when the index was built, including those that it omits.
+    services: Arc<BTreeSet<ServiceKey>>,
     built_at: Option<Instant>,
     /// The value of `Auth::permissions_version` when the index was built. The index has only the
     /// services that the `dns` role could read at that version.
@@ -120,7 +122,7 @@ impl NameResolver {
         }
     }
 
-    /// Rebuilds the index on a blocking thread.
+    /// Rebuilds the index on a blocking thread, or only renews it if its inputs are unchanged.
     pub(super) async fn rebuild(&self, app: &App) -> Result<(), ScanError> {
         let index = Arc::clone(&self.index);
         let seen = index.lock().built_at;
@@ -133,11 +135,21 @@ impl NameResolver {
             // change invalidates this index.
             let permissions_version = app.auth.permissions_version();
             let caller = app.auth.dns_caller(Ipv4Addr::UNSPECIFIED.into());
-            let services = cancellation.until_canceled(services::all_unchecked(&app.node, None));
-            let names = build_index(services.filter(|service| caller.can(service, Action::Read)));
+            let services = Arc::new(services::all_unchecked(&app.node, None));
+            let indexed = Arc::clone(&index.lock().services);
+            if services == indexed && index.lock().permissions_version == permissions_version {
+                index.lock().built_at = Some(Instant::now());
+                return;
+            }
+            let all = cancellation.until_canceled(services.iter());
+            let names = build_index(all.filter(|it| caller.can(*it, Action::Read)).cloned());
             if cancellation.is_active() {
-                let rebuilt =
-                    NameIndex { names, built_at: Some(Instant::now()), permissions_version };
+                let rebuilt = NameIndex {
+                    names,
+                    services,
+                    built_at: Some(Instant::now()),
+                    permissions_version,
+                };
                 // Bind the old index to a variable, so that it is freed after the lock is released.
                 let _before = std::mem::replace(&mut *index.lock(), rebuilt);
             }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::auth::{Action, Caller, ResourceKind, ResourcePath};
 use crate::domain::discovery::search;
+use crate::domain::discovery::serving::ServingScan;
 use crate::domain::discovery::state::Naming;
 use crate::domain::namespace;
 use crate::domain::operation::scan_cancellation::Cancellation;
@@ -47,11 +48,17 @@ pub(crate) fn count(
     let configs = namespace::config_counts(node, caller, cancellation);
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
     let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
+    let scan = ServingScan::new(node);
     for key in cancellation.until_canceled(search::listed(naming, caller, None, cancellation)) {
-        let instances = service_records::snapshot(node, &key).instances;
         counts.services += 1;
-        counts.instances += instances.len();
-        counts.healthy_instances += instances.iter().filter(|it| it.healthy).count();
+        if let Some(count) = scan.all_serving(&key) {
+            counts.instances += count;
+            counts.healthy_instances += count;
+        } else {
+            let instances = service_records::snapshot(node, &key).instances;
+            counts.instances += instances.len();
+            counts.healthy_instances += instances.iter().filter(|it| it.healthy).count();
+        }
         *services_in.entry(key.namespace().to_owned()).or_default() += 1;
     }
     let mut names: BTreeMap<String, String> = namespace::names(node, caller).into_iter().collect();

@@ -25,6 +25,8 @@ const POLL_WINDOW_MS: u64 = 60_000;
 const RETENTION_MS: u64 = 3_600_000;
 /// Maximum time from a config change to a failure that it may have caused.
 const RECEIPT_WINDOW_MS: u64 = 6 * 60_000;
+/// The feature level from which every node understands [`TimelineQuery::TurnoverIn`].
+const SCOPED_TURNOVER_LEVEL: u32 = 12;
 
 /// The last change and the callers of a service.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -127,9 +129,16 @@ pub(crate) const SERVICE_ACTIVITY: PeerMethod<Vec<ServiceKey>, ActivityByService
 /// The turnover of each service, with its time in Unix milliseconds.
 type TurnoverByService = BTreeMap<ServiceKey, Vec<(u64, Turnover)>>;
 
-/// Returns the recent turnover of all services on a node.
-pub(crate) const TURNOVER: PeerMethod<(), TurnoverByService> =
-    PeerMethod::new(|()| PeerQuery::Timeline(TimelineQuery::Turnover), QUERY_TIMEOUT);
+/// Returns the recent turnover on a node, of the services in some namespaces or in all.
+pub(crate) const TURNOVER: PeerMethod<Option<BTreeSet<String>>, TurnoverByService> =
+    PeerMethod::new(
+        |namespaces| {
+            PeerQuery::Timeline(
+                namespaces.map_or(TimelineQuery::Turnover, TimelineQuery::TurnoverIn),
+            )
+        },
+        QUERY_TIMEOUT,
+    );
 
 /// Returns the activity on this node. Blocks.
 pub(crate) fn local_activity(
@@ -178,10 +187,11 @@ pub(crate) async fn gather(node: &Node, services: Vec<ServiceKey>) -> (ActivityB
     (all, silent_nodes)
 }
 
-/// Returns the recent turnover of each service, oldest first. It is empty unless all nodes respond,
-/// because a replacement can register on any of them.
-pub(crate) async fn turnover(node: &Node) -> TurnoverByService {
-    let PeerResponses { responses, silent_nodes } = TURNOVER.query_all(node, ()).await;
+/// Returns the recent turnover of each service in at least these namespaces, oldest first. It is empty
+/// unless all nodes respond, because a replacement can register on any of them.
+pub(crate) async fn turnover(node: &Node, namespaces: BTreeSet<String>) -> TurnoverByService {
+    let scope = (node.store().feature_level() >= SCOPED_TURNOVER_LEVEL).then_some(namespaces);
+    let PeerResponses { responses, silent_nodes } = TURNOVER.query_all(node, scope).await;
     let mut all = TurnoverByService::new();
     for (service, mut changes) in responses.into_iter().flatten().filter(|_| silent_nodes == 0) {
         let merged = all.entry(service).or_default();

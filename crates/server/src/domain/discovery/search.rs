@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outages::{self, Outage};
 use super::services;
+use super::serving::ServingScan;
 use super::state::Naming;
 use crate::auth::{Allowed, Caller, Read};
 use crate::codec::{glob, name_filter};
@@ -119,7 +120,8 @@ pub(crate) fn summarize(naming: &Naming, caller: &Caller, service: &Service) -> 
 fn has_address_prefix(instance: &Instance, address: &str) -> bool {
     // Clients register IPv6 addresses with or without brackets, so compare without them.
     let plain = |text: &str| text.replace(['[', ']'], "");
-    plain(&format!("{}:{}", instance.ip, instance.port)).starts_with(&plain(address))
+    address.is_empty()
+        || plain(&format!("{}:{}", instance.ip, instance.port)).starts_with(&plain(address))
 }
 
 /// Returns the services that the caller may read. Unlike Nacos's lists, this keeps a service that
@@ -148,22 +150,30 @@ pub(crate) fn find(
     let mut keys = listed(naming, caller, namespace.as_deref(), cancellation);
     keys.retain(|key| [key.name(), key.group()].iter().any(|it| name_filter::matches(name, it)));
     let snapshot = |key: &ServiceKey| service_records::snapshot(&naming.node, key);
-    if address.is_empty() && metadata.0.is_empty() && statuses.is_empty() && !is_by_health {
-        return ListSlice::select(keys, *skip, *limit)
-            .map(|key| summarize(naming, caller, &snapshot(&key)));
+    let summary = |key: &ServiceKey| summarize(naming, caller, &snapshot(key));
+    let reads_instances = !address.is_empty() || !metadata.0.is_empty();
+    if !reads_instances && statuses.is_empty() && !is_by_health {
+        return ListSlice::select(keys, *skip, *limit).map(|key| summary(&key));
     }
-    let found = cancellation.until_canceled(&keys).map(snapshot);
-    let found = found.filter(|it| {
-        (address.is_empty() || it.instances.iter().any(|it| has_address_prefix(it, address)))
-            && metadata.matches_service(it)
+    // A service without a summary has the status `Ok`, and gets one only if it is on the page.
+    let scan = ServingScan::new(&naming.node);
+    let found = cancellation.until_canceled(&keys).filter_map(|key| {
+        if !reads_instances && scan.all_serving(key).is_some() {
+            return Some((key, None));
+        }
+        let service = snapshot(key);
+        let has_address = service.instances.iter().any(|it| has_address_prefix(it, address));
+        let is_match = (address.is_empty() || has_address) && metadata.matches_service(&service);
+        is_match.then(|| (key, Some(summarize(naming, caller, &service))))
     });
-    let mut rows: Vec<ServiceSummary> =
-        found.map(|service| summarize(naming, caller, &service)).collect();
-    rows.retain(|row| statuses.is_empty() || statuses.contains(&row.status));
+    let status =
+        |row: &Option<ServiceSummary>| row.as_ref().map_or(ServiceStatus::Ok, |it| it.status);
+    let mut rows: Vec<_> =
+        found.filter(|(_, row)| statuses.is_empty() || statuses.contains(&status(row))).collect();
     if *is_by_health {
-        rows.sort_by_key(|row| row.status);
+        rows.sort_by_key(|(_, row)| status(row));
     }
-    ListSlice::select(rows, *skip, *limit)
+    ListSlice::select(rows, *skip, *limit).map(|(key, row)| row.unwrap_or_else(|| summary(key)))
 }
 
 /// Selects one page of a service's instances.

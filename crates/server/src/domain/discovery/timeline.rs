@@ -12,7 +12,7 @@ pub mod query;
 mod receipts;
 mod unconfirmed;
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,8 +107,15 @@ impl ServiceTimeline {
         self.history.lock().last_receipt(service)
     }
 
-    pub(crate) fn local_turnover(&self) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
-        self.history.lock().turnover(clock::unix_ms().saturating_sub(LOSS_WINDOW_MS))
+    /// Returns the recent turnover of the services in some namespaces, or in all.
+    pub(crate) fn local_turnover(
+        &self,
+        namespaces: Option<&BTreeSet<String>>,
+    ) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
+        let since_ms = clock::unix_ms().saturating_sub(LOSS_WINDOW_MS);
+        let is_selected =
+            |key: &ServiceKey| namespaces.is_none_or(|it| it.contains(key.namespace()));
+        self.history.lock().turnover(since_ms, is_selected)
     }
 
     /// Notes the user who is about to change a service's instances. The journal has no users.

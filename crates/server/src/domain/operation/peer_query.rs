@@ -273,6 +273,8 @@ pub(crate) enum TimelineQuery {
     ServiceActivity(Vec<ServiceKey>),
     /// Returns the recent turnover of all services.
     Turnover,
+    /// Like `Turnover`, for the services of these namespaces. Release 0.8.0 lacks it.
+    TurnoverIn(BTreeSet<String>),
 }
 
 /// The inputs for rebalancing that one node reports.

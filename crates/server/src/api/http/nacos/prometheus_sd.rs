@@ -1,11 +1,12 @@
 //! `/nacos/prometheus`: lists instances for Prometheus HTTP service discovery.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use quorate_core::naming::instance::authority;
 use quorate_core::naming::{Instance, ServiceKey};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::api::http::response::budget::reserve_instances;
 use crate::api::http::response::{JSON, Response, failed, json, unavailable};
@@ -33,31 +34,40 @@ pub(super) fn parse_filter(path: &str) -> Option<TargetFilter<'_>> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct TargetGroup {
+struct TargetGroup<'a> {
     targets: [String; 1],
-    labels: BTreeMap<String, String>,
+    /// Sorted by name. A map for each instance would take several times the memory.
+    #[serde(serialize_with = "as_map")]
+    labels: Vec<(Cow<'a, str>, &'a str)>,
+}
+
+fn as_map<S: Serializer>(labels: &[(Cow<'_, str>, &str)], out: S) -> Result<S::Ok, S::Error> {
+    out.collect_map(labels.iter().map(|(name, value)| (name, value)))
 }
 
 /// Converts a name to a valid label name: letters, digits and `_`, not starting with a digit. One
 /// invalid name makes Prometheus reject the whole list and keep its previous targets.
-fn label(name: &str) -> String {
+fn label(name: &str) -> Cow<'_, str> {
     let plain = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' });
     let begins_well = name.starts_with(|first: char| !first.is_ascii_digit());
-    (!begins_well).then_some('_').into_iter().chain(plain).collect()
+    if begins_well && plain.clone().eq(name.chars()) {
+        return Cow::Borrowed(name);
+    }
+    Cow::Owned((!begins_well).then_some('_').into_iter().chain(plain).collect())
 }
 
 /// Builds the target group of one instance, with labels that identify its service.
-fn group(service: &ServiceKey, instance: &Instance) -> TargetGroup {
+fn group<'a>(service: &'a ServiceKey, instance: &'a Instance) -> TargetGroup<'a> {
     let metadata = instance.metadata.iter();
-    let mut labels: BTreeMap<_, _> =
-        metadata.map(|(name, value)| (label(name), value.to_owned())).collect();
+    let mut labels: BTreeMap<_, _> = metadata.map(|(name, value)| (label(name), value)).collect();
     let own = [
         ("__meta_clusterName", instance.cluster()),
         ("__meta_groupName", service.group()),
         ("__meta_namespaceId", service.namespace()),
         ("__meta_serviceName", service.name()),
     ];
-    labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    labels.extend(own.map(|(name, value)| (Cow::Borrowed(name), value)));
+    let labels = labels.into_iter().collect();
     TargetGroup { targets: [authority(&instance.ip, instance.port)], labels }
 }
 
@@ -84,11 +94,11 @@ pub(in crate::api::http) async fn handle(app: App, caller: Caller, path: String)
             Ok(permit) => permit,
             Err(failure) => return failed(&failure),
         };
-        let mut groups: Vec<TargetGroup> = Vec::new();
-        for key in cancellation.until_canceled(&keys) {
-            groups.extend(
-                services::snapshot(&app.node, key).instances.iter().map(|it| group(key, it)),
-            );
+        let all = cancellation.until_canceled(&keys).map(|key| services::snapshot(&app.node, key));
+        let all = Vec::from_iter(all);
+        let mut groups = Vec::new();
+        for service in &all {
+            groups.extend(service.instances.iter().map(|it| group(&service.key, it)));
         }
         groups.sort_unstable();
         groups.dedup();

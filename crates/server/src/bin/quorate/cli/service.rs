@@ -21,7 +21,7 @@ use self::status::{address, describe_status};
 use super::applications::usage;
 use super::args::data::parameter;
 use super::context::api_command::ApiCommand;
-use super::context::paging::RowList;
+use super::context::paging::{ListRow as _, RowList};
 use super::context::{CommandContext, seen_namespaces};
 use crate::client::ApiResponse;
 use crate::client::resource_name::ResourceName;
@@ -89,13 +89,26 @@ impl ApiCommand for ServiceCommand {
 }
 
 async fn list(ctx: &CommandContext, args: ServiceListArgs) -> Result<String> {
-    let name = parameter("name", args.text);
+    // The route has no group filter, but its name filter also matches groups.
+    let name = parameter("name", args.text.or_else(|| ctx.group().map(str::to_lowercase)));
     let address = parameter("address", args.address);
-    let sort = if args.unhealthy_first { "sort=health&" } else { "" };
+    let limit = args.limit.rows;
+    // The server would examine every service again for each page.
+    let sorts_here = args.unhealthy_first && limit > ServiceRow::PAGE_ROWS;
+    let sort = if args.unhealthy_first && !sorts_here { "sort=health&" } else { "" };
     let status = if args.down { "status=down&" } else { "" };
     let path = format!("{PATH}?{}{name}{address}{sort}{status}", ctx.namespace_query());
-    let RowList { rows, is_truncated } =
-        ctx.rows_in_group(&path, args.limit.rows, ctx.group()).await?;
+    let fetched = if sorts_here { usize::MAX } else { limit };
+    let RowList { mut rows, mut is_truncated } =
+        ctx.rows_in_group::<ServiceRow>(&path, fetched, ctx.group()).await?;
+    if sorts_here {
+        rows.sort_by_key(|row| row.status);
+        is_truncated = rows.len() > limit;
+        rows.truncate(limit);
+        if is_truncated && ctx.is_json {
+            print_error(truncation_note(true).trim_end());
+        }
+    }
     Ok(ctx.format_rows(&rows, |rows| format_table(rows) + truncation_note(is_truncated)))
 }
 

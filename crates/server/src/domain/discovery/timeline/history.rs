@@ -190,8 +190,13 @@ impl EventHistory {
     }
 
     /// Returns each service's turnover since a time, and its last deregistration before that.
-    pub(super) fn turnover(&self, since_ms: u64) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
-        let services = self.services.iter().filter_map(|(service, history)| {
+    pub(super) fn turnover(
+        &self,
+        since_ms: u64,
+        is_selected: impl Fn(&ServiceKey) -> bool,
+    ) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
+        let selected = self.services.iter().filter(|(service, _)| is_selected(service));
+        let services = selected.filter_map(|(service, history)| {
             let all = history.events.iter().filter_map(|it| Some((it.time_ms, it.turnover?)));
             let left = all.clone().rfind(|it| it.0 < since_ms && it.1 == Turnover::Left);
             let changes: Vec<_> =

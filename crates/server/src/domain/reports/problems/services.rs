@@ -1,17 +1,21 @@
 //! Finds the services that are down or degraded, and the applications that fail to start.
 
+use std::collections::BTreeSet;
+
 use quorate_core::capacity::Tenant;
 use quorate_core::key::GroupKey;
 use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
+use quorate_raft::node::Node;
 
 use super::ProblemQuery;
 use super::report::{GapReason, Problem, ProblemSeverity, ProblemSubject};
-use crate::auth::Action;
+use crate::auth::{Action, Caller};
 use crate::codec::shell;
 use crate::domain::discovery::activity::{self, ServiceActivity};
 use crate::domain::discovery::failed_starts::{self, FailingProgram};
 use crate::domain::discovery::outages::{self, OutageCounts};
 use crate::domain::discovery::services;
+use crate::domain::discovery::serving::ServingScan;
 use crate::domain::discovery::suspect_change::SuspectChange;
 use crate::domain::discovery::verdict::{ServiceFacts, ServiceVerdict, Turnover};
 use crate::domain::service_records;
@@ -26,27 +30,21 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
     let down: Vec<_> = tracked.into_iter().filter(is_listed).collect();
     let is_cut = down.iter().any(|it| !counts.has_room(&Tenant::namespace(it.namespace()), 0));
     let owned_node = node.clone();
+    let owned_viewer = viewer.clone();
     let namespace = namespace.map(str::to_owned);
     // Each query can wait for a silent node, so they run together.
     let find_unhealthy = async {
-        let scan = blocking::run(move || {
-            let all = services::all_unchecked(&owned_node, namespace.as_deref()).into_iter();
-            let is_ailing = |all: &[Instance]| {
-                all.iter().any(|it| !it.healthy) && all.iter().any(Instance::is_serving)
-            };
-            Vec::from_iter(
-                all.filter(|it| is_ailing(&service_records::snapshot(&owned_node, it).instances)),
-            )
-        });
-        let mut keys = scan.await;
-        keys.retain(is_listed);
-        keys.extend_from_slice(&down);
-        activity::gather(node, keys).await
+        let scan = move || scan_services(&owned_node, &owned_viewer, namespace.as_deref());
+        let ScannedServices { mut ailing, mut namespaces } = blocking::run(scan).await;
+        ailing.retain(is_listed);
+        ailing.extend_from_slice(&down);
+        namespaces.extend(down.iter().map(|key| key.namespace().to_owned()));
+        tokio::join!(activity::gather(node, ailing), activity::turnover(node, namespaces))
     };
     let may_read = |key: &GroupKey| viewer.can(key, Action::Read);
     let find_starts = failed_starts::find(naming, |key| query.covers(key.namespace()));
-    let ((mut activities, silent_nodes), mut turnover, failing) =
-        tokio::join!(find_unhealthy, activity::turnover(node), find_starts);
+    let (((mut activities, silent_nodes), mut turnover), failing) =
+        tokio::join!(find_unhealthy, find_starts);
     let gaps = [
         (silent_nodes > 0 || failing.as_ref().is_none_or(|it| it.is_partial))
             .then_some(GapReason::NoResponse),
@@ -91,6 +89,35 @@ pub(super) async fn check(query: &ProblemQuery<'_>) -> (Vec<Problem>, Vec<GapRea
     });
     let starts = failing.iter().filter(|it| may_read(&it.key)).map(start_problem);
     (problems.chain(starts).collect(), gaps.into_iter().flatten().collect())
+}
+
+/// The result of [`scan_services`].
+#[derive(Default)]
+struct ScannedServices {
+    /// The services that have both unhealthy and serving instances.
+    ailing: Vec<ServiceKey>,
+    /// The namespaces of all scanned services.
+    namespaces: BTreeSet<String>,
+}
+
+/// Scans the services that the viewer may read. Blocking.
+fn scan_services(node: &Node, viewer: &Caller, namespace: Option<&str>) -> ScannedServices {
+    let scan = ServingScan::new(node);
+    let is_ailing =
+        |all: &[Instance]| all.iter().any(|it| !it.healthy) && all.iter().any(Instance::is_serving);
+    let mut scanned = ScannedServices::default();
+    let all = services::all_unchecked(node, namespace).into_iter();
+    for key in all.filter(|key| viewer.can(key, Action::Read)) {
+        if !scanned.namespaces.contains(key.namespace()) {
+            scanned.namespaces.insert(key.namespace().to_owned());
+        }
+        if scan.all_serving(&key).is_none()
+            && is_ailing(&service_records::snapshot(node, &key).instances)
+        {
+            scanned.ailing.push(key);
+        }
+    }
+    scanned
 }
 
 fn service_problem(

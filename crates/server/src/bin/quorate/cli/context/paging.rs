@@ -83,6 +83,8 @@ impl ListRow for GrayRow {
 impl ListRow for ServiceRow {
     type Page = ServiceList<Received<Self>>;
 
+    const PAGE_ROWS: usize = 1000;
+
     fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
         (page.services, page.next)
     }
@@ -94,6 +96,8 @@ impl ListRow for ServiceRow {
 
 impl ListRow for InstanceRow {
     type Page = InstanceList<Received<Self>>;
+
+    const PAGE_ROWS: usize = 1000;
 
     fn split(page: Self::Page) -> (Vec<Received<Self>>, Option<String>) {
         (page.instances, page.next)

@@ -1,7 +1,7 @@
 //! Reads and prints the instances of services.
 
 use anyhow::{Result, bail};
-use quorate::api::native_types::service::{InstanceRow, ServiceRow};
+use quorate::api::native_types::service::{InstanceRow, ServiceList, ServiceRow};
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
 use serde_json::json;
@@ -10,7 +10,7 @@ use super::PATH;
 use super::events::outage_note;
 use super::status::address;
 use crate::cli::applications::clients::service_not_found;
-use crate::cli::context::paging::RowList;
+use crate::cli::context::paging::PAGE_SIZE;
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, is_not_found};
@@ -60,20 +60,29 @@ pub(super) async fn show(ctx: &CommandContext, name: &ResourceName) -> Result<St
 /// Lists up to `limit` instances of all services.
 pub(super) async fn list(ctx: &CommandContext, limit: usize) -> Result<String> {
     let path = format!("{PATH}?{}", ctx.namespace_query());
-    let services: RowList<ServiceRow> = ctx.rows_in_group(&path, usize::MAX, ctx.group()).await?;
     let mut rows = Vec::new();
     let mut lines = vec![[row(["SERVICE"]), row(COLUMNS)].concat()];
-    let mut is_truncated = false;
-    'services: for service in services.rows.iter().filter(|it| it.instances > 0) {
-        let name = ResourceName::from(&service.name);
-        for instance in all(ctx, &name, "").await? {
-            is_truncated = rows.len() == limit;
-            if is_truncated {
-                break 'services;
+    let mut after = String::new();
+    // The limit is usually reached within the first page of services.
+    let is_truncated = 'pages: loop {
+        let page: ServiceList =
+            ctx.server.get_json(&format!("{path}limit={PAGE_SIZE}{after}")).await?;
+        let is_in_group = |it: &ServiceRow| ctx.group().is_none_or(|group| group == it.name.group);
+        for service in page.services.iter().filter(|it| it.instances > 0 && is_in_group(it)) {
+            let name = ResourceName::from(&service.name);
+            for instance in all(ctx, &name, "").await? {
+                if rows.len() == limit {
+                    break 'pages true;
+                }
+                lines.push([vec![name.to_string()], cells(&instance)].concat());
+                rows.push(instance.with_fields(json!({"service": service.name})));
             }
-            lines.push([vec![name.to_string()], cells(&instance)].concat());
-            rows.push(instance.with_fields(json!({"service": service.name})));
         }
+        let Some(next) = page.next else { break false };
+        after = format!("&after={}", encoded(&next));
+    };
+    if rows.is_empty() {
+        seen_namespaces::note_query(&path);
     }
     Ok(ctx.format_result(&rows, table(&lines) + truncation_note(is_truncated)))
 }

@@ -55,7 +55,7 @@ async fn service_filters_counts_and_problems_agree_with_complete_list() {
         assert_eq!(get("services?status=down,degraded").await["services"], json!(degraded));
         assert_eq!(get("services?sort=health").await["services"], json!([degraded, ok].concat()));
 
-        let counts = get("overview").await;
+        let counts = get("counts").await;
         let expected = [9 * namespaces.len(), 5 * namespaces.len()];
         assert_eq!(json!([counts["instances"], counts["healthyInstances"]]), json!(expected));
 

@@ -1,6 +1,6 @@
 //! Gathers the last change and the callers of services from all nodes, to judge their outages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use quorate_core::naming::{ChangeEffect, ServiceKey};
@@ -148,6 +148,7 @@ pub(crate) fn local_activity(
     services: Vec<ServiceKey>,
 ) -> ActivityByService {
     let mut all = BTreeMap::new();
+    let requested: HashSet<_> = services.iter().cloned().collect();
     for service in services {
         // A subscriber with a UDP port also polls.
         let subscribers = naming.subscriptions.subscribers_of(&service);
@@ -161,15 +162,19 @@ pub(crate) fn local_activity(
         );
     }
     let since_ms = clock::unix_ms().saturating_sub(POLL_WINDOW_MS);
-    usage.services.visit(since_ms, |service: &ServiceKey, read: &ClientRead| {
-        if read.protocol != ReadProtocol::Grpc
-            && let Some(activity) = all.get_mut(service)
-        {
-            activity
-                .pollers
-                .insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(&read.client));
-        }
-    });
+    usage.services.visit_selected(
+        since_ms,
+        |it, _| requested.contains(it),
+        |service: &ServiceKey, read: &ClientRead| {
+            if read.protocol != ReadProtocol::Grpc
+                && let Some(activity) = all.get_mut(service)
+            {
+                activity
+                    .pollers
+                    .insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(&read.client));
+            }
+        },
+    );
     all
 }
 

@@ -54,9 +54,6 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),
     ApiFeature::operation("POST", "/quorate/v1/import"),
     ApiFeature::operation("POST", "/quorate/v1/import/plan"),
-    ApiFeature::parameter("GET", "/quorate/v1/access", "user"),
-    ApiFeature::parameter("GET", "/quorate/v1/access", "role"),
-    ApiFeature::parameter("GET", "/quorate/v1/access", "token"),
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
     ApiFeature::parameter("GET", "/quorate/v1/clients/keys", "mask"),
@@ -357,6 +354,10 @@ mod tests {
         parameter("/quorate/v1/configs", "export"),
         // It only saves a check whose problems the CLI does not read.
         parameter("/quorate/v1/problems", "clients"),
+        // These only shorten a list from which the CLI selects one record.
+        parameter("/quorate/v1/access", "user"),
+        parameter("/quorate/v1/access", "role"),
+        parameter("/quorate/v1/access", "token"),
     ];
 
     const fn parameter<'a>(route: &'a str, name: &'a str) -> ApiFeature<'a> {

@@ -131,9 +131,15 @@ async fn lists_equal_filtered_full_list_for_teams_and_masked_readers() {
                 assert_eq!(found, expected(&matches), "{user}: {query}");
             }
         }
-        let overview = get(&auth, &token, "configs?limit=1").await;
-        let count = complete[0].iter().filter(|it| it.starts_with(visible)).count();
-        assert_eq!(overview["total"], count, "{user}");
+        for (query, field, selected) in [
+            ("configs?limit=1", "total", ""),
+            ("counts", "configs", ""),
+            ("counts?namespace=dev", "configs", "dev/"),
+        ] {
+            let listed = complete[0].iter().filter(|it| it.starts_with(visible));
+            let count = listed.filter(|it| it.starts_with(selected)).count();
+            assert_eq!(get(&auth, &token, query).await[field], count, "{user}: {query}");
+        }
     }
 
     // No index helps with these patterns, so the scan passes the newer entries of `bulk`.

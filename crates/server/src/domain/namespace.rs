@@ -33,7 +33,12 @@ impl ListedNamespace {
 }
 
 /// Counts, by namespace, the configs that the caller may read.
-fn counts(state: &State, caller: &Caller, cancellation: &Cancellation) -> BTreeMap<String, usize> {
+fn counts(
+    state: &State,
+    caller: &Caller,
+    within: Option<&str>,
+    cancellation: &Cancellation,
+) -> BTreeMap<String, usize> {
     let reads_all = caller.is_unrestricted() || caller.is_admin();
     let count = |id: String| {
         let namespace = NamespaceId::parse(&id).ok()?;
@@ -44,7 +49,7 @@ fn counts(state: &State, caller: &Caller, cancellation: &Cancellation) -> BTreeM
         let configs = cancellation.until_canceled(configs);
         Some((id, configs.filter(|(key, _)| caller.can_list_masked(key)).count()))
     };
-    used(state).filter_map(count).collect()
+    used(state).filter(|id| within.is_none_or(|it| it == id)).filter_map(count).collect()
 }
 
 /// Returns whether the caller has a permission in the namespace or in `cluster/namespaces`.
@@ -62,7 +67,7 @@ pub(crate) fn list(
     cancellation: &Cancellation,
 ) -> Vec<ListedNamespace> {
     let state = node.store().snapshot();
-    let counts = counts(&state, caller, cancellation);
+    let counts = counts(&state, caller, None, cancellation);
     let count = |id: &str| counts.get(id).copied().unwrap_or_default();
     let public = ListedNamespace {
         id: PUBLIC_NAMESPACE.to_owned(),
@@ -111,9 +116,10 @@ pub(crate) fn used(state: &State) -> impl Iterator<Item = String> {
 pub(crate) fn config_counts(
     node: &Node,
     caller: &Caller,
+    within: Option<&str>,
     cancellation: &Cancellation,
 ) -> BTreeMap<String, usize> {
-    counts(&node.store().snapshot(), caller, cancellation)
+    counts(&node.store().snapshot(), caller, within, cancellation)
 }
 
 /// Returns whether a namespace is public or was created, and is visible to the caller.

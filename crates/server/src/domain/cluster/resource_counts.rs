@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_core::capacity::Tenant;
+use quorate_core::key::NamespaceId;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
@@ -38,18 +39,20 @@ pub(crate) struct Counts {
     pub(crate) healthy_instances: usize,
 }
 
-/// Counts everything that the caller may read.
+/// Counts everything that the caller may read, in one namespace or in all.
 pub(crate) fn count(
     node: &Node,
     naming: &Naming,
     caller: &Caller,
+    within: Option<&NamespaceId>,
     cancellation: &Cancellation,
 ) -> Counts {
-    let configs = namespace::config_counts(node, caller, cancellation);
+    let within = within.map(NamespaceId::as_str);
+    let configs = namespace::config_counts(node, caller, within, cancellation);
     let mut counts = Counts { configs: configs.values().sum(), ..Counts::default() };
     let mut services_in: BTreeMap<String, usize> = BTreeMap::new();
     let scan = ServingScan::new(node);
-    for key in cancellation.until_canceled(search::listed(naming, caller, None, cancellation)) {
+    for key in cancellation.until_canceled(search::listed(naming, caller, within, cancellation)) {
         counts.services += 1;
         if let Some(count) = scan.all_serving(&key) {
             counts.instances += count;
@@ -62,6 +65,7 @@ pub(crate) fn count(
         *services_in.entry(key.namespace().to_owned()).or_default() += 1;
     }
     let mut names: BTreeMap<String, String> = namespace::names(node, caller).into_iter().collect();
+    names.retain(|id, _| within.is_none_or(|it| it == id));
     for id in services_in.keys() {
         names.entry(id.clone()).or_insert_with(|| id.clone());
     }

@@ -193,7 +193,11 @@ async fn with_sizes(
     ctx: &CommandContext,
     rows: Vec<Received<NamespaceRow>>,
 ) -> Vec<SizedNamespace> {
-    let sizes: NamespaceSizes = ctx.server.get_json("/quorate/v1/counts").await.unwrap_or_default();
+    let path = match rows.as_slice() {
+        [only] => format!("/quorate/v1/counts?namespace={}", encoded(&only.id)),
+        _ => "/quorate/v1/counts".to_owned(),
+    };
+    let sizes: NamespaceSizes = ctx.server.get_json(&path).await.unwrap_or_default();
     let sizes: BTreeMap<_, _> =
         sizes.namespaces.into_iter().filter_map(|it| Some((it.id, it.bytes?))).collect();
     rows.into_iter().map(|row| SizedNamespace { bytes: sizes.get(&row.id).copied(), row }).collect()

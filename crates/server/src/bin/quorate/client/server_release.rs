@@ -49,7 +49,6 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::parameter("POST", "/quorate/v1/changes/rollback", "reveal"),
     ApiFeature::parameter("POST", "/quorate/v1/changes/rollback", "mask"),
     ApiFeature::operation("POST", "/quorate/v1/freezes/end"),
-    ApiFeature::parameter("GET", "/quorate/v1/configs", "configs"),
     CURRENT_MARKER,
     ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),
     ApiFeature::operation("POST", "/quorate/v1/import"),
@@ -354,7 +353,9 @@ mod tests {
         parameter("/quorate/v1/configs", "export"),
         // It only saves a check whose problems the CLI does not read.
         parameter("/quorate/v1/problems", "clients"),
-        // These only shorten a list from which the CLI selects one record.
+        // These only shorten a list from which the CLI selects its records.
+        parameter("/quorate/v1/configs", "configs"),
+        parameter("/quorate/v1/counts", "namespace"),
         parameter("/quorate/v1/access", "user"),
         parameter("/quorate/v1/access", "role"),
         parameter("/quorate/v1/access", "token"),

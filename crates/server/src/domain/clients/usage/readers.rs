@@ -120,7 +120,13 @@ pub(crate) fn local_last_uses(
     held: &HashSet<GroupKey>,
     namespace: Option<&str>,
 ) -> NodeLastUses {
-    usage.refresh_listeners(node);
+    match namespace.and_then(|id| NamespaceId::parse(id).ok()) {
+        Some(id) => {
+            let state = node.store().snapshot();
+            state.configs_in(&id).for_each(|(key, _)| _ = usage.refresh_listeners_of(node, key));
+        }
+        None => usage.refresh_listeners(node),
+    }
     let configs = usage.configs.select(|key, record| {
         let used_ms = || if held.contains(key) { u64::MAX } else { record.used_ms() };
         let is_selected = namespace.is_none_or(|namespace| is_in_namespace(key, namespace));

@@ -133,9 +133,16 @@ pub(crate) async fn counts(request: NativeRequest) -> NativeResult<Json<CountsRe
     let may_read = principal.can_in_area(Area::Members, Action::Read);
     let status = request.app.node.status();
     let reachable = status.members.iter().filter(|it| it.is_reachable).count();
+    let within = request.parameters()?.namespace()?;
     let counts = request
         .scan(move |app, cancellation| {
-            resource_counts::count(&app.node, &app.naming, &principal, cancellation)
+            resource_counts::count(
+                &app.node,
+                &app.naming,
+                &principal,
+                within.as_ref(),
+                cancellation,
+            )
         })
         .await?;
     let Counts { namespaces, configs, services, instances, healthy_instances } = counts;
@@ -173,6 +180,7 @@ pub(crate) mod docs {
             "getCounts",
             "Count the configs, services and instances that the caller can read",
         )
+        .param(Param::namespace_filter())
         .response(200, "The counts as seen by this node")
     }
 }

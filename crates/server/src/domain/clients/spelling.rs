@@ -19,6 +19,12 @@ pub(crate) fn normalized(name: &str) -> String {
     stem(name).to_lowercase().replace(SEPARATORS, "")
 }
 
+/// Returns a hash of the digits in a name. Names that have a [`difference`] have the same digits.
+pub(crate) fn digits_hash(name: &str) -> u64 {
+    let digits = name.bytes().filter(u8::is_ascii_digit);
+    digits.fold(0, |hash: u64, digit| hash.wrapping_mul(31).wrapping_add(u64::from(digit)))
+}
+
 /// Returns how two different names differ, or `None` if they are unrelated.
 pub(crate) fn difference(requested: &str, existing: &str) -> Option<NameDifference> {
     if stem(requested) == stem(existing) {

@@ -9,7 +9,7 @@ use quorate_raft::node::Node;
 use crate::auth::{Action, Caller};
 use crate::domain::clients::frameworks::dubbo_interface;
 use crate::domain::clients::item::{ClientItemKind, ItemName, ItemSuggestion, NameDifference};
-use crate::domain::clients::spelling::{self, normalized};
+use crate::domain::clients::spelling::{self, digits_hash, normalized};
 use crate::domain::discovery::services;
 
 /// Maximum number of existing items of each kind that one query considers.
@@ -30,8 +30,15 @@ pub(crate) fn closest_match(
     Suggester::load(node, viewer, &HashSet::from([item.clone()])).suggest(item)
 }
 
-/// The [`normalized`] names of one kind of item in one namespace. A typo leaves either the start or the
-/// end of a name intact, so the intended name is close to it in one of the two orders.
+/// The kind, the namespace and the [`digits_hash`] of the items that can be a typo for each other.
+type NameFamily = (ClientItemKind, String, u64);
+
+fn family(item: &ItemName) -> NameFamily {
+    (item.kind, item.namespace.clone(), digits_hash(&item.name))
+}
+
+/// The [`normalized`] names of one family. A typo leaves either the start or the end of a name intact,
+/// so the intended name is close to it in one of the two orders.
 #[derive(Default)]
 struct SortedNames {
     by_start: BTreeSet<String>,
@@ -48,7 +55,7 @@ pub(super) struct Suggester {
     created: HashSet<String>,
     /// The items by their [`normalized`] name.
     items: BTreeMap<String, Vec<ItemName>>,
-    names: HashMap<(ClientItemKind, String), SortedNames>,
+    names: HashMap<NameFamily, SortedNames>,
     /// Number of indexed items of each kind.
     counts: HashMap<ClientItemKind, usize>,
     results: HashMap<ItemName, Option<ItemSuggestion>>,
@@ -83,9 +90,11 @@ impl Suggester {
             return;
         }
         let own = self.namespaces_of(missing);
+        let digits: BTreeSet<_> = missing.iter().map(|it| digits_hash(&it.name)).collect();
         for id in config_namespaces(state).filter(|id| viewer.can_access_namespace(id.as_str())) {
             let keys: Vec<_> = if missing.len() > MAX_LOOKUPS || own.contains(id.as_str()) {
-                state.configs_in(&id).map(|(key, _)| key.clone()).collect()
+                let all = state.configs_in(&id).map(|(key, _)| key);
+                all.filter(|key| digits.contains(&digits_hash(key.data_id()))).cloned().collect()
             } else {
                 let moved =
                     missing.iter().map(|it| GroupKey::parse(id.as_str(), &it.group, &it.name));
@@ -127,7 +136,7 @@ impl Suggester {
             }
             *count += 1;
             let name = normalized(&item.name);
-            let sorted = self.names.entry((item.kind, item.namespace.clone())).or_default();
+            let sorted = self.names.entry(family(&item)).or_default();
             sorted.by_end.insert(reversed(&name));
             sorted.by_start.insert(name.clone());
             self.items.entry(name).or_default().push(item);
@@ -191,7 +200,7 @@ impl Suggester {
     fn candidates(&self, missing: &ItemName) -> Vec<&ItemName> {
         let name = normalized(&missing.name);
         let mut names = BTreeSet::from([name.clone()]);
-        if let Some(sorted) = self.names.get(&(missing.kind, missing.namespace.clone())) {
+        if let Some(sorted) = self.names.get(&family(missing)) {
             names.extend(neighbors(&sorted.by_start, name.clone()).cloned());
             names.extend(neighbors(&sorted.by_end, reversed(&name)).map(|it| reversed(it)));
         }

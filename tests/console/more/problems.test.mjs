@@ -18,7 +18,7 @@ const problems = (page, name = "Problems") => page.getByRole("region", { name })
 test("the overview stops reporting no problems when it cannot refresh the list", async () => {
   const { page, close } = await world.enter("/console/");
   await problems(page).getByText("No problems found.").waitFor();
-  await page.route("**/v1/problems", (route) => route.abort());
+  await page.route("**/v1/problems*", (route) => route.abort());
   await problems(page).getByText("The list could not be refreshed.").waitFor(POLLED);
   assert.equal(await page.getByText("No problems found.").count(), 0);
   await close();

@@ -157,10 +157,15 @@ pub(super) fn report(
                     format!(" (the count is incomplete: {nodes} did not respond)")
                 }
             };
+            let notified = if clients == 0 && !gaps.is_empty() {
+                "an unknown number of clients".to_owned()
+            } else {
+                pluralize(clients, "client")
+            };
             let text = DryRunText {
                 preview: diff,
                 noun: "publish",
-                effect: &format!("{} would be notified{gaps}", pluralize(clients, "client")),
+                effect: &format!("{notified} would be notified{gaps}"),
                 changes: 1,
                 json: json!({"difference": diff, "clients": clients}),
             };

@@ -94,7 +94,7 @@ pub(crate) fn list(
     entries.sort_unstable_by_key(|(id, _)| std::cmp::Reverse(*id));
     // Searching a record is much faster than decoding it.
     let names = [&filter.group, &filter.data_id].into_iter().flatten();
-    let names = Vec::from_iter(names.map(|name| Finder::new(name)));
+    let names = Vec::from_iter(names.map(Finder::new));
     let namespace = filter.namespace.as_ref().map(NamespaceId::as_str);
     entries
         .into_iter()

@@ -12,11 +12,13 @@ const BYTES_PER_UNIT: usize = 16;
 /// A limit that stopped a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum DiffLimit {
-    #[error("the schemas are too large to compare")]
+    #[error("the schemas are too large to compare (limit: 2 million steps)")]
     Work,
-    #[error("the schema is nested too deeply to compare")]
+    #[error(
+        "the schema is nested too deeply to compare (limits: 64 levels, 16 references or unions)"
+    )]
     Depth,
-    #[error("the schema has too many alternatives to compare")]
+    #[error("the schema has too many alternatives to compare (limit: 1,000)")]
     Variants,
 }
 

@@ -168,6 +168,13 @@ impl Cluster {
         }
     }
 
+    /// Gives the nodes a cluster secret, without which they cannot enforce access control.
+    pub(crate) fn share_secret(&mut self) -> anyhow::Result<()> {
+        let secret = self.write_file("secret", "cluster-secret-for-one-benchmark-run")?;
+        self.set_variable("QUORATE_CLUSTER_SECRET_FILE", &secret);
+        Ok(())
+    }
+
     /// Writes a file next to the data directories and returns its path.
     pub(crate) fn write_file(&self, name: &str, content: &str) -> anyhow::Result<String> {
         let path = self.directory.path().join(name);

@@ -137,8 +137,7 @@ fn measure(
 /// Starts three nodes with TLS for clients and between nodes, and publishes the configs.
 fn start_cluster(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::prepare(kind, NODES, options)?;
-    let secret = cluster.write_file("secret", "cluster-secret-for-one-benchmark-run")?;
-    cluster.set_variable("QUORATE_CLUSTER_SECRET_FILE", &secret);
+    cluster.share_secret()?;
     cluster.set_variable("QUORATE_TLS_CERTIFICATE_FILE", &format!("{TLS_FIXTURES}/server.pem"));
     cluster.set_variable("QUORATE_TLS_KEY_FILE", &format!("{TLS_FIXTURES}/server.key"));
     cluster.spawn_all()?;

@@ -75,9 +75,12 @@ impl Installation {
         installation.start(table)?;
         for step in &table.install {
             let started = Instant::now();
-            installation.install(step).with_context(|| excerpt(&step.run))?;
+            let first_line = lines(&step.run).next().unwrap_or_default();
+            installation
+                .install(step)
+                .with_context(|| format!("in the steps from {first_line}"))?;
             if started.elapsed() > SLOW_STEP {
-                report::progress(&format!("{:.0?} for {}", started.elapsed(), excerpt(&step.run)));
+                report::progress(&format!("{:.0?} from {first_line}", started.elapsed()));
             }
         }
         Ok(installation)
@@ -89,6 +92,7 @@ impl Installation {
             let value = self.expand(value, 0);
             self.cluster.set_variable(name.clone().leak(), &value);
         }
+        self.cluster.share_secret()?;
         self.cluster.spawn_all()?;
         self.cluster.await_writes()?;
         self.cluster.await_readiness()?;

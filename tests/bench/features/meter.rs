@@ -11,9 +11,9 @@ use crate::measure::{mebibytes, median};
 use crate::process;
 use crate::sampler::AnonymousPeak;
 
-/// A row is repeated this often, or until it has used its time, including set-up and undo.
-const MAX_REPEATS: usize = 5;
-const TIME_PER_ROW: Duration = Duration::from_secs(2);
+/// A row is repeated for each of `--rounds`, unless it takes longer than this for each, including
+/// set-up and undo.
+const TIME_PER_ROUND: Duration = Duration::from_millis(500);
 /// Time for followers and notifications to finish the work of a step.
 const SETTLE: Duration = Duration::from_millis(10);
 const IDLE_WINDOWS: usize = 7;
@@ -64,10 +64,11 @@ pub(super) struct Meter {
     pub(super) idle_cores: f64,
     /// The number of requests that counting them adds.
     own_requests: f64,
+    rounds: u32,
 }
 
 impl Meter {
-    pub(super) fn calibrate(installation: &Installation) -> anyhow::Result<Self> {
+    pub(super) fn calibrate(installation: &Installation, rounds: u32) -> anyhow::Result<Self> {
         let mut cores = Vec::new();
         for _ in 0..IDLE_WINDOWS {
             let start = CpuReading::take(installation)?;
@@ -77,7 +78,7 @@ impl Meter {
         }
         let requests = count_requests(installation)?;
         let own_requests = count_requests(installation)? - requests;
-        Ok(Self { idle_cores: median(cores.into_iter()), own_requests })
+        Ok(Self { idle_cores: median(cores.into_iter()), own_requests, rounds })
     }
 
     /// Returns the median CPU times, with the requests and the memory growth of the first run.
@@ -89,13 +90,16 @@ impl Meter {
     ) -> anyhow::Result<Cost> {
         let started = Instant::now();
         let mut runs = Vec::new();
-        while runs.is_empty() || (runs.len() < MAX_REPEATS && started.elapsed() < TIME_PER_ROW) {
+        for _ in 0..self.rounds {
             installation.begin_run();
             installation.run(&case.row.before, ADMIN, 0).context("before")?;
             let cost = self.run_once(installation, case, incomplete);
             let undone = installation.run(&case.row.after, ADMIN, 0).context("after");
             runs.push(cost?);
             undone?;
+            if started.elapsed() > TIME_PER_ROUND * self.rounds {
+                break;
+            }
         }
         Ok(Cost {
             server_ms: median(runs.iter().map(|it| it.server_ms)),

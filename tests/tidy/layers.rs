@@ -109,8 +109,14 @@ fn config_scans_run_off_request_threads() {
             let is_scan = line.contains("state.configs()")
                 && !path.starts_with("domain/access/import")
                 && path != "domain/ai/mcp/direct_sync.rs";
-            scans += usize::from(is_scan);
+            // `KeyRanges` can also cover all configs. A `PageTimer` ends a scan that is canceled.
+            let is_range_scan =
+                [".configs(state)", ".configs(&state)"].iter().any(|it| line.contains(it));
+            scans += usize::from(is_scan || is_range_scan);
             if is_scan && !line.contains(".until_canceled(")
+                || is_range_scan
+                    && !code.contains(".until_canceled(")
+                    && !code.contains("PageTimer::start(")
                 || line.contains("CancelGuard::default()") && path != "api/state.rs"
             {
                 findings.push(format!("{path}: {}", line.trim()));

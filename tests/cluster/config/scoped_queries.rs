@@ -10,9 +10,7 @@ use crate::harness::{Options, quorate_with};
 const BULK: usize = 5100;
 
 async fn start() -> AuthCluster {
-    let auth = AuthCluster::start_with(1, Options::default().long_write_deadline()).await;
-    auth.cluster.wait_for_feature_level().await;
-    auth
+    AuthCluster::start_with(1, Options::default().long_write_deadline()).await
 }
 
 fn named(name: &str) -> Value {
@@ -76,8 +74,8 @@ async fn lists_equal_filtered_full_list_for_teams_and_masked_readers() {
     for place in ["dev/G", "dev/G2", "dev-2/G", "prod/G", "gone/G"] {
         small.extend(["a", "a.yaml", "b"].map(|name| format!("{place}/{name}")));
     }
-    publish(&auth, "nacos", &small, "needle").await;
-    publish(&auth, "nacos", &small, "needle 2").await;
+    publish(&auth, "nacos", &small, "a: 1").await;
+    publish(&auth, "nacos", &small, "a: 2").await;
     let removed = ["dev/G/b", "gone/G/a", "gone/G/a.yaml", "gone/G/b"];
     write(&auth, "nacos", &removed.map(|name| json!({"remove": named(name)}))).await;
     for place in ["dev&group=G", "dev&group=G2", "dev-2&group=G"] {
@@ -97,7 +95,7 @@ async fn lists_equal_filtered_full_list_for_teams_and_masked_readers() {
     for (query, field) in lists {
         complete.push(names(&get(&auth, admin, &format!("{query}&limit=200")).await[field]));
     }
-    let matches = names(&get(&auth, admin, "search?text=needle").await["matches"]);
+    let matches = names(&get(&auth, admin, "search?text=yaml").await["matches"]);
     let bulk: Vec<_> = (0..BULK).map(|number| format!("bulk/Z/{number}")).collect();
     publish(&auth, "nacos", &bulk, "x").await;
 
@@ -126,7 +124,7 @@ async fn lists_equal_filtered_full_list_for_teams_and_masked_readers() {
                 assert_eq!(found, expected(all), "{user}: {query}");
             }
             if !filter.contains("dataId") {
-                let query = format!("search?text=needle{filter}&limit=100");
+                let query = format!("search?text=yaml{filter}&limit=100");
                 let found = read_all(&auth, &token, &query, "matches").await;
                 assert_eq!(found, expected(&matches), "{user}: {query}");
             }

@@ -13,6 +13,7 @@ use crate::raft::upgrade::old_binary;
 async fn start_clients(auth: &AuthCluster) -> JoinSet<()> {
     admin_ok(&auth.cluster, &["namespace", "create", "prod", "--name", "Production"]).await;
     admin_ok(&auth.cluster, &["namespace", "create", "dev"]).await;
+    auth.expect_ok("POST", "/nacos/v1/cs/configs?dataId=app.yml&group=orders&content=x").await;
     auth.wait_applied().await;
     let open = async |node: usize, host: u8, name: &str, user: &str| {
         let address = format!("127.0.6.{host}");
@@ -26,6 +27,8 @@ async fn start_clients(auth: &AuthCluster) -> JoinSet<()> {
         (4, "forgot", "nacos", "public/orders/other"),
         (5, "denied", "dev", "prod/orders/other"),
         (6, "implicit", "nacos", "dev-eu/g/b"),
+        // The same name exists in `prod`, but unlike `forgot` on the same node, it has its own.
+        (10, "twin", "nacos", "public/orders/app.yml"),
     ] {
         let mut client = open(usize::from(host) % 3, host, name, user).await;
         client.listen(&[config]).await;
@@ -86,7 +89,7 @@ async fn expect_part(auth: &AuthCluster, node: usize, tokens: [&str; 2], query: 
 
 async fn check_selections(auth: &AuthCluster, node: usize) {
     let admin = auth.token("nacos");
-    let all = "caller crashed denied display forgot implicit legacy one orders script shop";
+    let all = "caller crashed denied display forgot implicit legacy one orders script shop twin";
     for (query, names) in [
         ("", all),
         ("namespace=prod", "caller denied display forgot one orders"),

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::codec::fast_hash::FastHash;
 
 /// Number of names from which comparing all of them costs about as much as reading the record.
-const MAX_PROBED_NAMES: usize = 128;
+pub(crate) const MAX_PROBED_NAMES: usize = 128;
 const NO_NAMESPACE: u64 = 0;
 const SEVERAL_NAMESPACES: u64 = u64::MAX;
 

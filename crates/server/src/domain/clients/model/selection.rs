@@ -21,7 +21,10 @@ use super::sources::ClientSources;
 use crate::codec::fast_hash::FastHash;
 use crate::codec::{glob, name_filter};
 use crate::domain::clients::client_identity::ClientIdentity;
-use crate::domain::clients::signature::{ChannelSignature, NameBits, NameProbe, namespace_hash};
+use crate::domain::clients::item::ItemName;
+use crate::domain::clients::signature::{
+    ChannelSignature, MAX_PROBED_NAMES, NameBits, NameProbe, namespace_hash,
+};
 use crate::domain::clients::usage::{HTTP_READER, ReadProtocol};
 use crate::domain::clients::{sdk, spelling};
 use crate::domain::operation::peer_query::{ClientLogin, ClientSelection};
@@ -49,6 +52,11 @@ pub(crate) struct ClientSelector<'a> {
     /// The names of the selected namespace's items. A client that requests one of them in vain in
     /// another namespace may have meant this one.
     item_names: HashSet<String, FastHash>,
+    /// Those items, unless they are too many for a probe.
+    items: Option<Vec<ItemName>>,
+    /// Their names that are missing in each namespace that has been seen, by its hash. Environments
+    /// have the same names, and without this, every client of such a name would be read.
+    missing: RefCell<HashMap<u64, NameProbe, FastHash>>,
     /// The ID and the display name of each selected namespace that was created.
     created: Vec<[String; 2]>,
     /// Whether each namespace that has been seen is selected, by its hash.
@@ -58,14 +66,16 @@ pub(crate) struct ClientSelector<'a> {
 impl<'a> ClientSelector<'a> {
     pub(crate) fn new(sources: ClientSources<'a>, selection: &'a ClientSelection) -> Self {
         let state = sources.node.store().snapshot();
-        let mut item_names = HashSet::<String, FastHash>::default();
+        let mut items = Vec::new();
         if let ClientSelection::Namespace(namespace) = selection {
             if let Ok(id) = NamespaceId::parse(namespace) {
-                item_names.extend(state.configs_in(&id).map(|(key, _)| key.data_id().to_owned()));
+                items.extend(state.configs_in(&id).map(|(key, _)| ItemName::new(key)));
             }
-            let services = (sources.services_in)(namespace);
-            item_names.extend(services.iter().map(|key| key.name().to_owned()));
+            items.extend((sources.services_in)(namespace).iter().map(ItemName::new));
         }
+        let item_names: HashSet<String, FastHash> =
+            items.iter().map(|it: &ItemName| it.name.clone()).collect();
+        let items = (items.len() <= MAX_PROBED_NAMES).then_some(items);
         let probe = match selection {
             ClientSelection::Name(name) | ClientSelection::AddressHash(name) => {
                 NameProbe::new([name])
@@ -87,7 +97,19 @@ impl<'a> ClientSelector<'a> {
         }
         let namespaces = RefCell::new(namespaces);
         let now_ms = clock::unix_ms();
-        Self { sources, selection, state, now_ms, probe, item_names, created, namespaces }
+        let missing = RefCell::default();
+        Self {
+            sources,
+            selection,
+            state,
+            now_ms,
+            probe,
+            item_names,
+            items,
+            missing,
+            created,
+            namespaces,
+        }
     }
 
     const fn is_by_namespace(&self) -> bool {
@@ -138,9 +160,28 @@ impl<'a> ClientSelector<'a> {
     }
 
     fn may_have_channel(&self, signature: &ChannelSignature) -> bool {
-        self.probe.may_match(&signature.names)
-            || self.is_by_namespace()
-                && signature.may_use(|hash| self.namespaces.borrow().get(&hash) != Some(&false))
+        let has_name = |probe: &NameProbe| probe.may_match(&signature.names);
+        if !self.is_by_namespace() {
+            return has_name(&self.probe);
+        }
+        signature.may_use(|hash| {
+            self.namespaces.borrow().get(&hash) != Some(&false)
+                || has_name(&self.probe) && self.missing.borrow().get(&hash).is_none_or(has_name)
+        })
+    }
+
+    /// Records which of the selected namespace's items another namespace lacks.
+    fn find_missing_in(&self, namespace: &str) {
+        let Some(items) = &self.items else { return };
+        let is_missing = |item: &&ItemName| {
+            let moved = ItemName { namespace: namespace.to_owned(), ..ItemName::clone(item) };
+            moved.config_key().is_none_or(|key| self.state.config(&key).is_none())
+                && moved
+                    .service_key()
+                    .is_none_or(|key| !self.sources.node.naming().is_published(&key))
+        };
+        let find = || NameProbe::new(items.iter().filter(is_missing).map(|it| &it.name));
+        self.missing.borrow_mut().entry(namespace_hash(namespace)).or_insert_with(find);
     }
 
     fn has_channel(&self, facts: &ChannelFacts) -> bool {
@@ -157,6 +198,9 @@ impl<'a> ClientSelector<'a> {
         let mut found = BTreeSet::new();
         let mut check = |facts: &ChannelFacts| {
             let is_selected = self.has_channel(facts);
+            if !is_selected && let Some((namespace, _)) = facts.items().next() {
+                self.find_missing_in(namespace);
+            }
             let addresses = facts.channel.host_addresses();
             let addresses = addresses.filter(|it| is_selected || self.has_address(it));
             found.extend(addresses.map(|it| ip::canonical(it).into_owned()));

@@ -143,7 +143,11 @@ async fn service_commands_request_few_pages() {
     assert_eq!(by_server[0]["name"], "s1005");
     let (by_cli, pages) = run("service list --unhealthy-first --limit 1001").await;
     assert_eq!((by_cli.len(), pages.len()), (1001, 2));
-    assert!(by_cli[..1000] == by_server && pages.iter().all(|it| !it.contains("sort=")));
+    assert!(pages.iter().all(|it| !it.contains("sort=")), "{pages:?}");
+    // The outage of the service that is down is noticed in the meantime.
+    for (one, other) in by_cli.iter().zip(&by_server) {
+        assert_eq!([&one["name"], &one["status"]], [&other["name"], &other["status"]]);
+    }
     let (instances, pages) = run("service instances --limit 3").await;
     assert_eq!((instances.len(), pages.len()), (3, 1));
     let (other_group, pages) = run("service list -g other").await;

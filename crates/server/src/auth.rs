@@ -37,6 +37,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::RwLock;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
+use tokio::sync::Semaphore;
 
 pub(crate) use self::authorization::ai::AiName;
 pub use self::authorization::ai::{AGENT_ENDPOINTS_GROUP, MCP_ENDPOINTS_GROUP};
@@ -112,6 +113,9 @@ pub(crate) struct Auth {
     ldap: Option<LdapClient>,
     last_used: LastUsed,
     pub(crate) denials: Arc<Denials>,
+    /// The turn to change access control. Every change conflicts with every other one, because each
+    /// extends the replicated audit log.
+    pub(crate) change_turn: Semaphore,
 }
 
 type SessionResult = Result<Arc<Session>, &'static str>;
@@ -135,6 +139,7 @@ impl Auth {
             ldap,
             last_used: LastUsed::default(),
             denials: Arc::new(Denials::new(audit)),
+            change_turn: Semaphore::new(1),
         }
     }
 

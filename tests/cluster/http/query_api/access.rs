@@ -79,3 +79,24 @@ async fn audit_log_is_filtered_and_paged() {
         assert_eq!(auth_cluster.request_as("nacos", "GET", &path).await.0, 400, "{wrong}");
     }
 }
+
+#[tokio::test]
+async fn concurrent_access_changes_need_one_proposal_each() {
+    let auth_cluster = AuthCluster::start(1).await;
+    let revision = async |name| {
+        let publish = json!({"namespace": "dev", "group": "g", "dataId": name, "content": "1"});
+        let change = json!({"changes": [{"publish": publish}]});
+        auth_cluster.post_json("nacos", "changes", change).await.1["revision"].as_u64().unwrap()
+    };
+    let before = revision("before").await;
+    let grants = (0..16).map(|number| {
+        let grant = json!({"role": format!("r{number}"), "resource": "dev:*:*", "action": "r"});
+        auth_cluster.post_json("nacos", "access", json!({"grant": grant}))
+    });
+    for (status, body) in futures_util::future::join_all(grants).await {
+        assert_eq!(status, 200, "{body}");
+    }
+    // A rejected proposal also takes a revision. The node may make a few of its own.
+    let proposals = revision("after").await - before;
+    assert!(proposals < 32, "{proposals}");
+}

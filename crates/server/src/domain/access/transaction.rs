@@ -3,9 +3,10 @@
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
+use quorate_raft::error::ProposeError;
 use quorate_raft::node::Node;
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::audit::{Actor, AuditEvent, AuditRecord, replicated};
 use crate::auth::credentials::tokens::RandomError;
@@ -109,10 +110,14 @@ impl AccessTransaction<'_> {
         itemize: fn(&[KvOp]) -> Vec<String>,
         decide: impl Fn(&State) -> Result<(Vec<KvOp>, T), AccessChangeError>,
     ) -> Result<T, AccessChangeError> {
-        let Self { node, actor, deadline, access: _ } = self;
+        let Self { node, actor, deadline, access } = self;
         // Catch up with the leader first, because the records may have just changed through another
         // node.
         node.read_barrier(deadline).await.map_err(OperationError::Read)?;
+        // Concurrent changes would each retry for every other one, until some miss their deadline.
+        let cause = ProposeError::Overloaded { limit: 1 };
+        let overloaded = |_| OperationError::Propose { subject: Subject::Access, cause };
+        let _turn = timeout_at(deadline, access.change_turn.acquire()).await.map_err(overloaded)?;
         let with_record = move |state: &State| {
             let (mut writes, done) = decide(state)?;
             if !writes.is_empty() {

@@ -38,18 +38,15 @@ async fn fetch(
     kind: AccessListing,
     name: Option<&str>,
 ) -> Result<Received<ReceivedAccess>> {
-    let filter = match kind {
-        AccessListing::Users => Some("user"),
-        AccessListing::Roles => Some("role"),
-        AccessListing::Tokens => Some("token"),
-        AccessListing::Issuers | AccessListing::Status => None,
+    let query = match (kind, name) {
+        // This requests the time of each token's last use. Release 0.8.0 ignores it beside another
+        // parameter.
+        (AccessListing::Tokens, _) => "?uses=true".to_owned(),
+        (AccessListing::Users, Some(name)) => format!("?user={}", encoded(name)),
+        (AccessListing::Roles, Some(name)) => format!("?role={}", encoded(name)),
+        (AccessListing::Issuers | AccessListing::Status, _) | (_, None) => String::new(),
     };
-    let filter = filter.zip(name).map(|(filter, name)| format!("{filter}={}", encoded(name)));
-    // `uses=true` requests the time of each token's last use.
-    let uses = (kind == AccessListing::Tokens).then(|| "uses=true".to_owned());
-    let query = Vec::from_iter(uses.into_iter().chain(filter)).join("&");
-    let separator = if query.is_empty() { "" } else { "?" };
-    ctx.server.get_json(&format!("{PATH}{separator}{query}")).await
+    ctx.server.get_json(&format!("{PATH}{query}")).await
 }
 
 /// Lists the records of one kind.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,13 @@ impl ServiceKey {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Returns the range of a namespace's keys in a sorted collection. The bounds are not valid keys.
+    #[must_use]
+    pub fn namespace_range(namespace: &str) -> Range<Self> {
+        // The second character is the one that follows the separator.
+        Self(format!("{namespace}{SEPARATOR}").into())..Self(format!("{namespace}\u{3}").into())
     }
 
     fn part(&self, index: usize) -> &str {
@@ -158,6 +166,15 @@ impl ClientId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn namespace_range_has_only_that_namespace() {
+        let range = ServiceKey::namespace_range("dev");
+        for namespace in ["de", "dev", "dev ", "dev-2", "devs", "prod"] {
+            let key = ServiceKey::new(namespace, "\u{10ffff}", "s").unwrap();
+            assert_eq!(range.contains(&key), namespace == "dev", "{namespace}");
+        }
+    }
 
     #[test]
     fn service_key_round_trips() {

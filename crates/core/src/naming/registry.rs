@@ -123,6 +123,8 @@ impl ServiceRecords {
 struct RegistryState {
     local_set: SetId,
     services: HashMap<ServiceKey, ServiceRecords>,
+    /// The keys of `services` in order, so that a list of one namespace passes no others.
+    sorted_services: BTreeSet<ServiceKey>,
     sets: BTreeMap<SetId, NodeRecords>,
     /// The next expiry check of each record that this node owns, as (due time, record version).
     expiry_checks: BinaryHeap<Reverse<(Instant, u64)>>,
@@ -277,9 +279,10 @@ impl RegistryState {
         let service = record.service.clone();
         let record_key = (record.client.clone(), id);
         self.changes += 1;
-        let existing = self.services.entry(service.clone()).or_insert_with(|| ServiceRecords {
-            list_time: self.absent_list_times.get(&service),
-            ..ServiceRecords::default()
+        let existing = self.services.entry(service.clone()).or_insert_with(|| {
+            self.sorted_services.insert(service.clone());
+            let list_time = self.absent_list_times.get(&service);
+            ServiceRecords { list_time, ..ServiceRecords::default() }
         });
         existing.mark_changed(self.changes, now_ms);
         existing.is_removed &= !matches!(record.data, RecordData::Live(_));
@@ -323,6 +326,7 @@ impl RegistryState {
         if is_empty {
             self.absent_list_times.insert(service, existing.list_time);
             self.services.remove(service);
+            self.sorted_services.remove(service);
         }
         if is_empty || matches!(data, RecordData::Live(_)) {
             self.touch(service);
@@ -351,6 +355,7 @@ impl Registry {
         let state = RegistryState {
             local_set,
             services: HashMap::new(),
+            sorted_services: BTreeSet::new(),
             sets: BTreeMap::from([(local_set, NodeRecords::new(SyncState::Own))]),
             expiry_checks: BinaryHeap::new(),
             pending_heartbeats: BTreeMap::new(),

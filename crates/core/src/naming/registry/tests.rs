@@ -168,6 +168,8 @@ async fn service_is_deleted_when_deletion_precedes_last_deregistration() {
     cluster.register(0, "s", 80);
     cluster.pull_all();
     assert_eq!(cluster.nodes[1].services(None), [service("s")]);
+    assert_eq!(cluster.nodes[1].services(Some("public")), [service("s")]);
+    assert_eq!(cluster.nodes[1].services(Some("pub")), []);
 }
 
 /// Deltas can overlap or arrive late, because two sync requests to one node can be in flight.

@@ -218,14 +218,14 @@ impl Registry {
     #[must_use]
     pub fn services(&self, namespace: Option<&str>) -> Vec<ServiceKey> {
         let contents = self.read();
-        let all =
-            contents.services.iter().filter(|(_, it)| !it.records.is_empty() && !it.is_deleted());
-        let keys = all.map(|(key, _)| key);
-        let matching = keys.filter(|key| namespace.is_none_or(|it| it == key.namespace()));
-        let mut services: Vec<_> = matching.cloned().collect();
-        drop(contents);
-        services.sort_unstable();
-        services
+        let keys = match namespace {
+            Some(id) => contents.sorted_services.range(ServiceKey::namespace_range(id)),
+            None => contents.sorted_services.range::<ServiceKey, _>(..),
+        };
+        let is_listed = |key: &&ServiceKey| {
+            contents.services.get(*key).is_some_and(|it| !it.records.is_empty() && !it.is_deleted())
+        };
+        keys.filter(is_listed).cloned().collect()
     }
 
     /// Returns the live records of one client, or of all clients if `only` is `None`, sorted by

@@ -16,7 +16,7 @@ use super::Server;
 use super::connection::{CloseReason, Connection};
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
-use crate::domain::clients::usage::readers::is_in_namespace;
+use crate::domain::clients::signature::namespace_hash;
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,12 +29,14 @@ impl Server {
         all.values().filter(|connection| connection.setup().is_some()).cloned().collect()
     }
 
-    /// Returns the configs that the open connections have used.
+    /// Returns the configs that the open connections have used, or at least those of one namespace.
     pub(crate) fn held_configs(&self, namespace: Option<&str>) -> HashSet<GroupKey> {
-        let is_selected = |key: &&GroupKey| namespace.is_none_or(|it| is_in_namespace(key, it));
         let mut all = HashSet::new();
+        let hash = namespace.map(namespace_hash);
         for connection in self.registered_connections() {
-            all.extend(connection.history.lock().configs.keys().filter(is_selected).cloned());
+            if hash.is_none_or(|hash| connection.history.signature().may_use(|it| it == hash)) {
+                all.extend(connection.history.lock().configs.keys().cloned());
+            }
         }
         all
     }

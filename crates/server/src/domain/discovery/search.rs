@@ -132,7 +132,7 @@ pub(crate) fn listed(
     namespace: Option<&str>,
     cancellation: &Cancellation,
 ) -> Vec<ServiceKey> {
-    let mut all = services::all_unchecked(&naming.node, namespace);
+    let mut all = services::candidates(&naming.node, caller, namespace);
     let down = outages::tracked_services(naming).into_iter();
     all.extend(down.filter(|key| namespace.is_none_or(|it| it == key.namespace())));
     cancellation.until_canceled(all).filter(|key| caller.can_list(key)).collect()

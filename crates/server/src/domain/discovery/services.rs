@@ -235,13 +235,27 @@ pub(crate) fn all(
     namespace: Option<&str>,
     cancellation: &Cancellation,
 ) -> Vec<Allowed<Read, ServiceKey>> {
-    let all = cancellation.until_canceled(all_unchecked(node, namespace));
+    let all = cancellation.until_canceled(candidates(node, caller, namespace));
     all.filter(|key| caller.can_list(key)).map(Allowed::unchecked).collect()
 }
 
 /// Returns the number of known services.
 pub(crate) fn count(node: &Node, cancellation: &Cancellation) -> usize {
     cancellation.until_canceled(all_unchecked(node, None)).count()
+}
+
+/// Like [`all_unchecked`], but skips the namespaces in which the caller has no permission. The caller
+/// may still lack the permission for a returned service.
+pub(crate) fn candidates(
+    node: &Node,
+    caller: &Caller,
+    namespace: Option<&str>,
+) -> BTreeSet<ServiceKey> {
+    let permitted = caller.namespace_patterns();
+    if namespace.is_some() || permitted.iter().any(|it| it.contains('*')) {
+        return all_unchecked(node, namespace);
+    }
+    permitted.into_iter().flat_map(|id| all_unchecked(node, Some(id))).collect()
 }
 
 /// Returns all known services without authorization, for the server's own use.

@@ -113,9 +113,7 @@ impl ServiceTimeline {
         namespaces: Option<&BTreeSet<String>>,
     ) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
         let since_ms = clock::unix_ms().saturating_sub(LOSS_WINDOW_MS);
-        let is_selected =
-            |key: &ServiceKey| namespaces.is_none_or(|it| it.contains(key.namespace()));
-        self.history.lock().turnover(since_ms, is_selected)
+        self.history.lock().turnover(since_ms, namespaces)
     }
 
     /// Notes the user who is about to change a service's instances. The journal has no users.

@@ -123,14 +123,16 @@ pub(crate) fn config_keys(node: &Node, id: u64) -> Option<Vec<GroupKey>> {
     StoredRollout::find(&node.store().snapshot(), id).map(|stored| stored.rollout.keys())
 }
 
-/// Returns the selected rollouts that have ended since a time or have unrecovered clients, newest first.
+/// Returns the selected rollouts that have ended with a cause, either since a time or with unrecovered
+/// clients, newest first. A rollout that completes its steps has no cause.
 pub(crate) fn recent_or_unrecovered(
     state: &State,
     since_ms: u64,
     is_selected: impl Fn(&KvEntry) -> bool,
 ) -> Vec<StoredRollout> {
     let mut ended: Vec<_> = RolloutPhase::Ended.entries(state).map(|(_, entry)| entry).collect();
-    ended.retain(|entry| is_selected(entry));
+    let cause = memchr::memmem::Finder::new(r#""cause":{"#);
+    ended.retain(|entry| cause.find(&entry.value).is_some() && is_selected(entry));
     ended.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.create_revision));
     // Searching an old record is much faster than decoding it.
     let finder = memchr::memmem::Finder::new(r#""unrecovered":[""#);

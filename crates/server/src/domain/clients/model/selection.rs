@@ -226,17 +226,15 @@ impl<'a> ClientSelector<'a> {
         let ClientSources { auth, usage, .. } = self.sources;
         let since_ms = self.now_ms.saturating_sub(RECENT_REQUEST_MS);
         let http = NameBits::new(HTTP_READER);
-        let may_have = |namespace: &str, name: &str, readers: &NameBits| {
-            if self.is_by_namespace() {
-                self.may_have_item(namespace, name)
-            } else {
-                self.probe.may_match(readers)
-            }
-        };
+        // A key is not stored inline, so it is read only if the readers' names cannot decide.
+        let by_readers =
+            |readers: &NameBits| (!self.is_by_namespace()).then(|| self.probe.may_match(readers));
         let mut configs = Vec::new();
         // A connection has its own history of config reads.
         let has_config = |key: &GroupKey, readers: &NameBits| {
-            readers.may_contain(&http) && may_have(key.namespace(), key.data_id(), readers)
+            readers.may_contain(&http)
+                && by_readers(readers)
+                    .unwrap_or_else(|| self.may_have_item(key.namespace(), key.data_id()))
         };
         usage.configs.visit_selected(since_ms, has_config, |key, read| {
             let is_selected = self.is_by_namespace() || self.has_client(&read.client);
@@ -245,8 +243,9 @@ impl<'a> ClientSelector<'a> {
             }
         });
         let mut services = Vec::new();
-        let has_service =
-            |key: &ServiceKey, readers: &NameBits| may_have(key.namespace(), key.name(), readers);
+        let has_service = |key: &ServiceKey, readers: &NameBits| {
+            by_readers(readers).unwrap_or_else(|| self.may_have_item(key.namespace(), key.name()))
+        };
         usage.services.visit_selected(since_ms, has_service, |key, read| {
             let is_selected = self.is_by_namespace() || self.has_client(&read.client);
             if is_selected && read.protocol != ReadProtocol::Dns {

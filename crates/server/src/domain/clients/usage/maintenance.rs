@@ -58,7 +58,8 @@ struct SavedTable<'a, K>(&'a UsageTable<K>, fn(&K) -> &str);
 impl<K: Clone + Eq + Hash> Serialize for SavedTable<'_, K> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(table, key_text) = self;
-        serializer.collect_seq(table.select(|key, it| Some((key_text(key).to_owned(), it.clone()))))
+        serializer
+            .collect_seq(table.read_all_existing(|key, it| (key_text(key).to_owned(), it.clone())))
     }
 }
 

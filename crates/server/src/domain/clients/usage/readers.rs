@@ -120,24 +120,21 @@ pub(crate) fn local_last_uses(
     held: &HashSet<GroupKey>,
     namespace: Option<&str>,
 ) -> NodeLastUses {
-    match namespace.and_then(|id| NamespaceId::parse(id).ok()) {
-        Some(id) => {
-            let state = node.store().snapshot();
-            state.configs_in(&id).for_each(|(key, _)| _ = usage.refresh_listeners_of(node, key));
-        }
-        None => usage.refresh_listeners(node),
-    }
-    let configs = usage.configs.select(|key, record| {
-        let used_ms = || if held.contains(key) { u64::MAX } else { record.used_ms() };
-        let is_selected = namespace.is_none_or(|namespace| is_in_namespace(key, namespace));
-        is_selected.then(|| (key.as_str().to_owned(), used_ms()))
-    });
-    NodeLastUses { configs: configs.collect(), observation: usage.observation(node) }
-}
-
-/// Compares the start of a key first, because splitting every key takes most of a scan's time.
-pub(crate) fn is_in_namespace(key: &GroupKey, namespace: &str) -> bool {
-    key.as_str().starts_with(namespace) && key.namespace() == namespace
+    let last_use = |key: &GroupKey, record: &UsageRecord| {
+        (key.as_str().to_owned(), if held.contains(key) { u64::MAX } else { record.used_ms() })
+    };
+    let configs = if let Some(id) = namespace.and_then(|id| NamespaceId::parse(id).ok()) {
+        let state = node.store().snapshot();
+        let used = state.configs_in(&id).filter_map(|(key, _)| {
+            usage.refresh_listeners_of(node, key);
+            usage.configs.read_existing(key, |record| last_use(key, record))
+        });
+        used.collect()
+    } else {
+        usage.refresh_listeners(node);
+        usage.configs.read_all_existing(last_use).collect()
+    };
+    NodeLastUses { configs, observation: usage.observation(node) }
 }
 
 /// The request for one page of the unused configs.

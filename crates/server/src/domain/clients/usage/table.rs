@@ -260,14 +260,23 @@ impl<K: Clone + Eq + Hash> UsageTable<K> {
         record.cloned().unwrap_or_default()
     }
 
-    /// Returns the results of `select` for the records of existing items, one shard at a time.
-    pub(super) fn select<T>(
+    /// Reads the record of an existing item, if it has one.
+    pub(super) fn read_existing<T>(
         &self,
-        select: impl Fn(&K, &UsageRecord) -> Option<T>,
+        key: &K,
+        read: impl FnOnce(&UsageRecord) -> T,
+    ) -> Option<T> {
+        self.lock(key).existing.records.get(key).map(read)
+    }
+
+    /// Reads the records of all existing items, one shard at a time.
+    pub(super) fn read_all_existing<T>(
+        &self,
+        read: impl Fn(&K, &UsageRecord) -> T,
     ) -> impl Iterator<Item = T> {
         self.shards.iter().flat_map(move |pair| {
             let records = &pair.lock().existing.records;
-            Vec::from_iter(records.iter().filter_map(|(key, record)| select(key, record)))
+            Vec::from_iter(records.iter().map(|(key, record)| read(key, record)))
         })
     }
 

@@ -2,7 +2,7 @@
 //! event is serialized only once.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use quorate_core::naming::{ChangeEffect, ServiceKey};
 use serde::{Deserialize, Serialize};
@@ -101,7 +101,7 @@ impl ServiceHistory {
 /// The events of all services.
 #[derive(Default)]
 pub(super) struct EventHistory {
-    services: HashMap<ServiceKey, ServiceHistory>,
+    services: BTreeMap<ServiceKey, ServiceHistory>,
     bytes: usize,
     /// The dropped events, and the services that were removed as a whole.
     gaps: TimelineGaps,
@@ -193,9 +193,11 @@ impl EventHistory {
     pub(super) fn turnover(
         &self,
         since_ms: u64,
-        is_selected: impl Fn(&ServiceKey) -> bool,
+        namespaces: Option<&BTreeSet<String>>,
     ) -> BTreeMap<ServiceKey, Vec<(u64, Turnover)>> {
-        let selected = self.services.iter().filter(|(service, _)| is_selected(service));
+        let ranges = namespaces.into_iter().flatten().map(|id| ServiceKey::namespace_range(id));
+        let all = namespaces.is_none().then(|| self.services.iter()).into_iter().flatten();
+        let selected = ranges.flat_map(|range| self.services.range(range)).chain(all);
         let services = selected.filter_map(|(service, history)| {
             let all = history.events.iter().filter_map(|it| Some((it.time_ms, it.turnover?)));
             let left = all.clone().rfind(|it| it.0 < since_ms && it.1 == Turnover::Left);

@@ -112,7 +112,7 @@ impl Suggester {
         }
         let own = self.namespaces_of(missing);
         let names: HashSet<_> = missing.iter().map(|it| it.name.as_str()).collect();
-        let all = services::all_unchecked(node, None);
+        let all = services::candidates(node, viewer, None);
         let near =
             all.iter().filter(|key| own.contains(key.namespace()) || names.contains(key.name()));
         self.extend(near.filter(|key| viewer.can(*key, Action::Read)).map(ItemName::new));

@@ -106,7 +106,7 @@ fn scan_services(node: &Node, viewer: &Caller, namespace: Option<&str>) -> Scann
     let is_ailing =
         |all: &[Instance]| all.iter().any(|it| !it.healthy) && all.iter().any(Instance::is_serving);
     let mut scanned = ScannedServices::default();
-    let all = services::all_unchecked(node, namespace).into_iter();
+    let all = services::candidates(node, viewer, namespace).into_iter();
     for key in all.filter(|key| viewer.can(key, Action::Read)) {
         if !scanned.namespaces.contains(key.namespace()) {
             scanned.namespaces.insert(key.namespace().to_owned());

@@ -303,7 +303,7 @@ pub struct DeliveryReport {
     pub reached: usize,
     /// Number of nodes that did not report their listeners. Omitted if all nodes responded.
     #[serde(skip_serializing_if = "is_zero")]
-    pub(crate) silent_nodes: usize,
+    pub silent_nodes: usize,
     /// Number of listeners that a gray release keeps from receiving the change. Omitted if there
     /// are none.
     #[serde(skip_serializing_if = "is_zero")]

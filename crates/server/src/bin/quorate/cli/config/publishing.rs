@@ -191,12 +191,17 @@ fn unchanged(ctx: &CommandContext, name: &ResourceName) -> String {
 /// The server counts a client once for each configuration, which makes one delivery.
 pub(super) fn delivery(result: &ChangesResult) -> String {
     let delivery = result.listeners.as_ref().map(|it| {
-        let held_back = held_back(result).map(|text| format!("; {text}")).unwrap_or_default();
-        if result.changes > 1 {
-            format!("; {} of {} deliveries completed{held_back}", it.reached, it.total)
-        } else {
-            format!("; received by {} of {} clients{held_back}", it.reached, it.total)
-        }
+        let counts = match it.total {
+            0 if it.silent_nodes > 0 => "received by an unknown number of clients".to_owned(),
+            total if result.changes > 1 => {
+                format!("{} of {total} deliveries completed", it.reached)
+            }
+            total => format!("received by {} of {total} clients", it.reached),
+        };
+        let silent = (it.silent_nodes > 0)
+            .then(|| format!("{} did not respond", pluralize(it.silent_nodes, "node")));
+        let clauses = [Some(counts), silent, held_back(result)];
+        clauses.into_iter().flatten().map(|text| format!("; {text}")).collect::<String>()
     });
     delivery.unwrap_or_default()
 }
@@ -212,4 +217,25 @@ pub(super) fn held_back(result: &ChangesResult) -> Option<String> {
         count => format!("{count} deliveries"),
     };
     Some(format!("{held} held back by gray {noun} {}", names.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn delivery_names_nodes_that_did_not_respond() {
+        for (total, silent_nodes, expected) in [
+            (0, 0, "; received by 0 of 0 clients"),
+            (0, 1, "; received by an unknown number of clients; 1 node did not respond"),
+            (3, 2, "; received by 3 of 3 clients; 2 nodes did not respond"),
+        ] {
+            let report = json!({"total": total, "reached": total, "silentNodes": silent_nodes});
+            let result =
+                serde_json::from_value(json!({"changes": 1, "listeners": report})).unwrap();
+            assert_eq!(delivery(&result), expected);
+        }
+    }
 }

@@ -187,7 +187,8 @@ impl Suggester {
         let count = candidates.len();
         let intended = self.intended_namespace(&missing.namespace);
         let ranked = candidates.into_iter().filter_map(|item| {
-            Some((compare(missing, item, intended)?, item.name != missing.name, item))
+            let other_parts = [item.name != missing.name, item.group != missing.group];
+            Some((compare(missing, item, intended)?, other_parts, item))
         });
         let result = ranked
             .min()

@@ -32,6 +32,12 @@ fn warnings(listened: &str, existing: &str) -> Vec<ItemName> {
     items.filter(|it| it.finding.is_some()).map(|it| it.suggestion.unwrap().item).collect()
 }
 
+#[test]
+fn suggestion_for_display_name_keeps_group() {
+    let suggested = warnings("Production/H/app.yml", "prod/A/app.yml prod/H/app.yml");
+    assert_eq!(suggested, configs("prod/H/app.yml"));
+}
+
 const SPRING: &str = "vets-service vets-service.yml vets-service-prd.yml";
 
 #[test]

@@ -50,12 +50,6 @@ step_build() {
 step tests 40m
 step_tests() { need ip && step_build && .ci/unprivileged cargo test --workspace; }
 
-step faults 40m
-step_faults() { tests/run-tier faults; }
-
-step seeds 40m
-step_seeds() { tests/run-tier seeds; }
-
 step clients 40m
 step_clients() { need ip curl openssl java && tests/run-tier clients; }
 

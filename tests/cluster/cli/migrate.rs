@@ -203,8 +203,14 @@ async fn follow_syncs_both_ways_until_finish() {
     let (old, new) = (migration.old.client(0), migration.new.client(0));
     let key = Key::new("a");
     assert!(old.publish(&key, "1").await.is_acknowledged());
-    call(old, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.1&port=1&weight=3").await;
-    call(new, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.2&port=1").await;
+    // The test sends no heartbeats, and can outlast the default timeouts on a busy machine.
+    let register = async |client: &Client, instance: &str| {
+        let timeouts = "preserved.heart.beat.timeout=600000,preserved.ip.delete.timeout=600000";
+        let path = format!("/nacos/v1/ns/instance?serviceName=web&{instance}&metadata={timeouts}");
+        call(client, "POST", &path).await;
+    };
+    register(old, "ip=10.0.0.1&port=1&weight=3").await;
+    register(new, "ip=10.0.0.2&port=1").await;
 
     let mut following = start_follow(&migration);
     let has = async |client: &Client, key: &Key, content: Option<&str>| {
@@ -247,7 +253,7 @@ async fn follow_syncs_both_ways_until_finish() {
     call(old, "DELETE", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.1&port=1").await;
     sees(new, &["10.0.0.2"]).await;
 
-    call(old, "POST", "/nacos/v1/ns/instance?serviceName=web&ip=10.0.0.3&port=1").await;
+    register(old, "ip=10.0.0.3&port=1").await;
     sees(new, &["10.0.0.2", "10.0.0.3"]).await;
     let refused = migration.run("finish FROM").await;
     assert!(!refused.success && refused.stdout.contains("10.0.0.3:1"), "{refused:?}");

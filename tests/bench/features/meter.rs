@@ -1,4 +1,8 @@
 //! Measures the cost of one row.
+//!
+//! The nodes' background work comes in bursts that cost more than a short row. A burst only adds CPU
+//! time, so the meter takes the lower quartile of a row's runs, and subtracts the lower quartile of
+//! idle periods of the same length.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,7 +11,7 @@ use anyhow::{Context as _, ensure};
 
 use super::installation::{Installation, excerpt};
 use super::table::{ADMIN, Case};
-use crate::measure::{mebibytes, median};
+use crate::measure::mebibytes;
 use crate::process;
 use crate::sampler::AnonymousPeak;
 
@@ -16,8 +20,8 @@ use crate::sampler::AnonymousPeak;
 const TIME_PER_ROUND: Duration = Duration::from_millis(500);
 /// Time for followers and notifications to finish the work of a step.
 const SETTLE: Duration = Duration::from_millis(10);
-const IDLE_WINDOWS: usize = 7;
-const IDLE_WINDOW: Duration = Duration::from_secs(1);
+const IDLE_SAMPLES: usize = 1000;
+const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// Above this CPU time, clock ticks are precise enough. They also count threads that have exited.
 const PRECISE_BELOW: Duration = Duration::from_secs(1);
 
@@ -60,8 +64,50 @@ impl CpuReading {
     }
 }
 
+/// The CPU time and the elapsed time of consecutive idle periods, in seconds.
+pub(super) struct IdleLoad(Vec<(f64, f64)>);
+
+impl IdleLoad {
+    fn record(installation: &Installation) -> anyhow::Result<Self> {
+        let mut samples = Vec::new();
+        let mut previous = CpuReading::take(installation)?;
+        for _ in 0..IDLE_SAMPLES {
+            std::thread::sleep(IDLE_SAMPLE_INTERVAL);
+            let reading = CpuReading::take(installation)?;
+            samples.push(reading.since(&previous));
+            previous = reading;
+        }
+        Ok(Self(samples))
+    }
+
+    pub(super) fn mean_cores(&self) -> f64 {
+        cores(&self.0)
+    }
+
+    /// Returns the CPU time that the nodes use in a quiet period of this length, in seconds.
+    fn during(&self, seconds: f64) -> f64 {
+        let elapsed = self.0.iter().scan(0.0, |total, (_, elapsed)| {
+            *total += elapsed;
+            Some(*total)
+        });
+        let length = elapsed.take_while(|total| *total <= seconds).count().max(1);
+        lower_quartile(self.0.windows(length).map(cores)) * seconds
+    }
+}
+
+fn cores(samples: &[(f64, f64)]) -> f64 {
+    let cpu: f64 = samples.iter().map(|(cpu, _)| cpu).sum();
+    cpu / samples.iter().map(|(_, elapsed)| elapsed).sum::<f64>()
+}
+
+fn lower_quartile(values: impl Iterator<Item = f64>) -> f64 {
+    let mut sorted: Vec<f64> = values.collect();
+    sorted.sort_by(f64::total_cmp);
+    sorted.get(sorted.len() / 4).copied().unwrap_or(f64::NAN)
+}
+
 pub(super) struct Meter {
-    pub(super) idle_cores: f64,
+    pub(super) idle: IdleLoad,
     /// The number of requests that counting them adds.
     own_requests: f64,
     rounds: u32,
@@ -69,19 +115,13 @@ pub(super) struct Meter {
 
 impl Meter {
     pub(super) fn calibrate(installation: &Installation, rounds: u32) -> anyhow::Result<Self> {
-        let mut cores = Vec::new();
-        for _ in 0..IDLE_WINDOWS {
-            let start = CpuReading::take(installation)?;
-            std::thread::sleep(IDLE_WINDOW);
-            let (cpu, elapsed) = CpuReading::take(installation)?.since(&start);
-            cores.push(cpu / elapsed);
-        }
+        let idle = IdleLoad::record(installation)?;
         let requests = count_requests(installation)?;
         let own_requests = count_requests(installation)? - requests;
-        Ok(Self { idle_cores: median(cores.into_iter()), own_requests, rounds })
+        Ok(Self { idle, own_requests, rounds })
     }
 
-    /// Returns the median CPU times, with the requests and the memory growth of the first run.
+    /// Returns the lower quartiles of the CPU times, with the requests and the memory growth of the first run.
     pub(super) fn measure(
         &self,
         installation: &mut Installation,
@@ -102,8 +142,8 @@ impl Meter {
             }
         }
         Ok(Cost {
-            server_ms: median(runs.iter().map(|it| it.server_ms)),
-            cli_ms: median(runs.iter().map(|it| it.cli_ms)),
+            server_ms: lower_quartile(runs.iter().map(|it| it.server_ms)),
+            cli_ms: lower_quartile(runs.iter().map(|it| it.cli_ms)),
             ..*runs.first().context("no run")?
         })
     }
@@ -132,7 +172,7 @@ impl Meter {
             ensure!(!text.contains(mark), "the result is incomplete: {mark}");
         }
         Ok(Cost {
-            server_ms: (cpu - self.idle_cores * elapsed).max(0.0) * 1000.0,
+            server_ms: (cpu - self.idle.during(elapsed)).max(0.0) * 1000.0,
             cli_ms: output.cpu_seconds * 1000.0,
             requests: count_requests(installation)? - requests - self.own_requests,
             growth_mib,

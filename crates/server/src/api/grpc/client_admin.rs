@@ -16,7 +16,7 @@ use super::Server;
 use super::connection::{CloseReason, Connection};
 use super::payload::{JsonObject, push};
 use crate::codec::bounded_json::{self, REQUEST_MEMORY};
-use crate::domain::clients::signature::namespace_hash;
+use crate::domain::clients::signature::{ChannelSignature, namespace_hash};
 
 /// Timeout for a client to respond to a metrics query.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,10 +33,11 @@ impl Server {
     pub(crate) fn held_configs(&self, namespace: Option<&str>) -> HashSet<GroupKey> {
         let mut all = HashSet::new();
         let hash = namespace.map(namespace_hash);
-        for connection in self.registered_connections() {
-            if hash.is_none_or(|hash| connection.history.signature().may_use(|it| it == hash)) {
-                all.extend(connection.history.lock().configs.keys().cloned());
-            }
+        let may_use = |signature: &ChannelSignature| {
+            hash.is_none_or(|hash| signature.may_use(|it| it == hash))
+        };
+        for connection in self.select_connections(&may_use) {
+            all.extend(connection.history.lock().configs.keys().cloned());
         }
         all
     }

@@ -160,6 +160,7 @@ impl Connection {
         let id = id::new(created_ms, peer, app.node.id(), &members);
         Self {
             client: ClientId::for_connection(&id),
+            history: ConnectionHistory::new(&app.client_activity.signatures, &id),
             id,
             peer,
             local_port,
@@ -172,7 +173,6 @@ impl Connection {
             waiter: OnceLock::new(),
             registered: Notify::new(),
             auth: Mutex::default(),
-            history: ConnectionHistory::default(),
             last_caller: LastCaller::default(),
             watches: Mutex::new(Some(HashMap::new())),
             services: Mutex::new(Some(ConnectionServices::default())),

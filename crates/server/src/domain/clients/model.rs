@@ -5,7 +5,8 @@
 //! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 //!
-//! A query about some clients first finds their addresses: see [`listing`] and [`selection`].
+//! A query about some clients first finds their addresses: see [`listing`], [`selection`] and
+//! [`signature_table`].
 //! A report can include the [`past_reads`] of the usage records. The queries of users wait for a
 //! slot in [`survey`], and background tasks wait for the [`ProcessSurvey::pause`] of their last one.
 //! [`unregistered_ends`] searches only among the clients that have left since its last search.
@@ -24,6 +25,7 @@ pub(crate) mod report;
 mod report_builder;
 pub(crate) mod selection;
 mod shared_rounds;
+pub(crate) mod signature_table;
 pub(crate) mod sources;
 pub(crate) mod survey;
 pub(crate) mod unregistered_ends;

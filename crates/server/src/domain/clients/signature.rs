@@ -115,6 +115,11 @@ impl SharedSignature {
         }
     }
 
+    pub(crate) fn clear(&self) {
+        self.names.iter().for_each(|word| word.store(0, Ordering::Relaxed));
+        self.namespace.store(NO_NAMESPACE, Ordering::Relaxed);
+    }
+
     pub(crate) fn load(&self) -> ChannelSignature {
         ChannelSignature {
             names: NameBits(self.names.each_ref().map(|word| word.load(Ordering::Relaxed))),

@@ -18,6 +18,7 @@ use super::facts::{ChannelFacts, ChannelHistory, FactSelector, FactStore, creden
 use super::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, RECENT_REQUEST_MS,
 };
+use super::signature_table::SignatureTable;
 use crate::auth::Caller;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::clients::client_identity::ClientIdentity;
@@ -41,6 +42,8 @@ type ActivityTable<K, V> = Mutex<RecentMap<K, V, MAX_ENTRIES>>;
 #[derive(Debug)]
 pub(crate) struct ClientActivity {
     pub(super) started_ms: u64,
+    /// The signatures of the open connections.
+    pub(crate) signatures: SignatureTable,
     contacts: ActivityTable<Contact, ContactTimes>,
     /// The last long poll of each client, by the hash of what the watch index knows about a poll.
     polls: FactStore<16>,
@@ -58,6 +61,7 @@ impl ClientActivity {
     pub(crate) fn new() -> Self {
         Self {
             started_ms: clock::unix_ms(),
+            signatures: SignatureTable::default(),
             contacts: Mutex::default(),
             polls: FactStore::default(),
             closed: FactStore::default(),

@@ -162,6 +162,9 @@ impl ChannelFacts {
         let mut signature = ChannelSignature::default();
         signature.names.add(&self.channel.identity.application);
         signature.names.add(&self.channel.identity.user);
+        if let Some(socket) = self.socket {
+            signature.names.add(&socket.ip().to_canonical().to_string());
+        }
         for key in self.history.configs.keys() {
             signature.add_item(key.namespace(), key.data_id());
         }

@@ -120,9 +120,7 @@ fn all_channels(
     let ClientSources { node, activity, .. } = sources;
     let now_ms = clock::unix_ms();
     let probe = address_hash.map(|hash| NameProbe::new([hash])).unwrap_or_default();
-    let may_match = |signature: &ChannelSignature, socket: SocketAddr| {
-        probe.may_match(&signature.names) || has_address(&socket.ip().to_string())
-    };
+    let may_match = |signature: &ChannelSignature| probe.may_match(&signature.names);
     let is_selected = |facts: &ChannelFacts| facts.channel.addresses().any(has_address);
     let others = activity.poll_channels(node, None).into_iter();
     let others = others.chain(sources.registrants.channels(node, now_ms));
@@ -176,9 +174,13 @@ fn connections_from(
         let address = socket.ip().to_canonical();
         hosts.sockets.contains(&address) || denied.contains(&(address, socket.port()))
     };
-    let is_open_match = |_: &ChannelSignature, socket: SocketAddr| is_selected(socket);
-    let is_match = |_: &ChannelSignature, it: &ChannelFacts| it.socket.is_some_and(is_selected);
-    let mut all = Vec::from_iter(sources.connections.select(&is_open_match));
+    let addresses = hosts.sockets.iter().chain(denied.iter().map(|(address, _)| address));
+    let addresses: BTreeSet<_> = addresses.map(ToString::to_string).collect();
+    let probe = NameProbe::new(&addresses);
+    let is_match = |signature: &ChannelSignature, it: &ChannelFacts| {
+        probe.may_match(&signature.names) && it.socket.is_some_and(is_selected)
+    };
+    let mut all = Vec::from_iter(sources.connections.connected_from(&addresses, &is_selected));
     let closed = sources.activity.select_closed(clock::unix_ms(), &is_match);
     all.extend(closed.into_iter().map(Arc::unwrap_or_clone));
     all.retain(|it| !is_among(&hosts.addresses, &it.channel.identity.address));
@@ -201,9 +203,8 @@ fn users_of(sources: ClientSources<'_>, keys: &[String], has_past_reads: bool) -
             addresses.extend(facts.channel.host_addresses().map(str::to_owned));
         }
     };
-    let is_open_match = |signature: &ChannelSignature, _: SocketAddr| may_use(signature);
     let is_match = |signature: &ChannelSignature, _: &ChannelFacts| may_use(signature);
-    sources.connections.select(&is_open_match).for_each(|facts| check(&facts));
+    sources.connections.select(&may_use).for_each(|facts| check(&facts));
     let stored = activity.select_closed(now_ms, &is_match).into_iter();
     stored.chain(activity.select_polls(node, now_ms, &is_match)).for_each(|facts| check(&facts));
     let mut report = ReportBuilder::new(sources).only_addresses(addresses.into_iter());

@@ -6,7 +6,6 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::net::SocketAddr;
 
 use quorate_core::ip;
 use quorate_core::key::{GroupKey, NamespaceId, PUBLIC_NAMESPACE};
@@ -166,7 +165,7 @@ impl<'a> ClientSelector<'a> {
         }
         signature.may_use(|hash| {
             self.namespaces.borrow().get(&hash) != Some(&false)
-                || has_name(&self.probe) && self.missing.borrow().get(&hash).is_none_or(has_name)
+                || has_name(self.missing.borrow().get(&hash).unwrap_or(&self.probe))
         })
     }
 
@@ -205,8 +204,7 @@ impl<'a> ClientSelector<'a> {
             let addresses = addresses.filter(|it| is_selected || self.has_address(it));
             found.extend(addresses.map(|it| ip::canonical(it).into_owned()));
         };
-        let is_open_match =
-            |signature: &ChannelSignature, _: SocketAddr| self.may_have_channel(signature);
+        let is_open_match = |signature: &ChannelSignature| self.may_have_channel(signature);
         connections.select(&is_open_match).for_each(|facts| check(&facts));
         // Only the signature of an open connection has the hash of its address.
         let is_by_hash = matches!(self.selection, ClientSelection::AddressHash(_));
@@ -319,8 +317,13 @@ pub(super) fn remove_connected(sources: ClientSources<'_>, logins: &mut Vec<Clie
     if logins.is_empty() {
         return;
     }
-    let mut connected = HashSet::<u64, FastHash>::from_iter(sources.connections.login_keys());
+    let mut unconnected: HashSet<u64, FastHash> = logins.iter().map(|it| it.key).collect();
+    sources.activity.signatures.visit_logins(|key| {
+        unconnected.remove(&key);
+    });
     let requests = sources.activity.contacts(|it| it.kind == ContactKind::HttpRequest);
-    connected.extend(requests.iter().map(|(it, _)| login_key(&it.client.address, &it.client)));
-    logins.retain(|it| !connected.contains(&it.key));
+    for (request, _) in &requests {
+        unconnected.remove(&login_key(&request.client.address, &request.client));
+    }
+    logins.retain(|it| unconnected.contains(&it.key));
 }

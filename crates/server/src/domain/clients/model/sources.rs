@@ -13,8 +13,8 @@ use crate::auth::Auth;
 use crate::domain::clients::signature::ChannelSignature;
 use crate::domain::clients::usage::Usage;
 
-/// Selects a connection by its signature and its socket address.
-pub(crate) type ChannelSelector<'a> = &'a dyn Fn(&ChannelSignature, SocketAddr) -> bool;
+/// Selects a connection by its signature.
+pub(crate) type ChannelSelector<'a> = &'a dyn Fn(&ChannelSignature) -> bool;
 
 /// Copies the facts of one connection at a time, because those of all take as much memory as the
 /// connections themselves. It omits a connection that has closed before its turn.
@@ -22,15 +22,19 @@ pub(crate) type OpenConnections<'a> = Box<dyn Iterator<Item = ChannelFacts> + 'a
 
 /// The open gRPC connections.
 pub(crate) trait ConnectionSource {
-    /// Returns the selected connections. It asks `select` again before it copies each of them, so that
-    /// a selector can learn from the earlier ones.
-    fn select<'a>(&self, select: ChannelSelector<'a>) -> OpenConnections<'a>;
+    /// Returns the selected connections. It calls `select` only as it advances, so that a selector
+    /// can learn from the earlier ones.
+    fn select<'a>(&'a self, select: ChannelSelector<'a>) -> OpenConnections<'a>;
     /// Returns the connections that report one of these addresses, without visiting the others.
     fn at(&self, addresses: &BTreeSet<String>) -> OpenConnections<'static>;
+    /// Returns the connections from these addresses whose socket is selected.
+    fn connected_from(
+        &self,
+        addresses: &BTreeSet<String>,
+        select: &dyn Fn(SocketAddr) -> bool,
+    ) -> OpenConnections<'static>;
     /// Returns the connection with a channel ID.
     fn get(&self, id: u64) -> Option<ChannelFacts>;
-    /// Returns the keys of the logins that the connections can have followed.
-    fn login_keys(&self) -> Vec<u64>;
 }
 
 #[derive(Clone, Copy)]

@@ -4,8 +4,11 @@
 //! Unlike an index, a filter has a fixed size, and needs no shared lock when a client adds a name.
 //! A record that passes may still not match, so every query checks it afterward.
 
-use std::hash::BuildHasher as _;
+use std::hash::{BuildHasher as _, Hash};
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_core::key::GroupKey;
+use quorate_core::naming::ServiceKey;
 
 use crate::codec::fast_hash::FastHash;
 
@@ -21,7 +24,7 @@ pub(crate) struct NameBits([u64; 4]);
 
 impl NameBits {
     pub(crate) fn new(name: &str) -> Self {
-        let [first, second, third, fourth, ..] = FastHash::UNSEEDED.hash_one(name).to_le_bytes();
+        let [first, second, third, fourth, ..] = name_hash(name).to_le_bytes();
         Self([first, second, third, fourth].map(|byte| 1_u64 << (byte % 64)))
     }
 
@@ -57,6 +60,39 @@ impl NameProbe {
 
 pub(crate) fn namespace_hash(namespace: &str) -> u64 {
     FastHash::UNSEEDED.hash_one(namespace).clamp(NO_NAMESPACE + 1, SEVERAL_NAMESPACES - 1)
+}
+
+pub(crate) fn name_hash(name: &str) -> u64 {
+    FastHash::UNSEEDED.hash_one(name)
+}
+
+/// The [`namespace_hash`] and the [`name_hash`] of a config or service.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ItemSignature {
+    pub(crate) namespace: u64,
+    pub(crate) name: u64,
+}
+
+/// The key of a config or service.
+pub(crate) trait ItemKey: Clone + Eq + Hash {
+    fn namespace_and_name(&self) -> [&str; 2];
+
+    fn signature(&self) -> ItemSignature {
+        let [namespace, name] = self.namespace_and_name();
+        ItemSignature { namespace: namespace_hash(namespace), name: name_hash(name) }
+    }
+}
+
+impl ItemKey for GroupKey {
+    fn namespace_and_name(&self) -> [&str; 2] {
+        [self.namespace(), self.data_id()]
+    }
+}
+
+impl ItemKey for ServiceKey {
+    fn namespace_and_name(&self) -> [&str; 2] {
+        [self.namespace(), self.name()]
+    }
 }
 
 const fn combine_namespaces(known: u64, added: u64) -> u64 {

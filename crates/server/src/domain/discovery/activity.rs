@@ -1,6 +1,6 @@
 //! Gathers the last change and the callers of services from all nodes, to judge their outages.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use quorate_core::naming::{ChangeEffect, ServiceKey};
@@ -12,7 +12,7 @@ use super::state::Naming;
 use super::timeline::event::{ServiceEvent, ServiceEventKind};
 use super::timeline::{QUERY_TIMEOUT, ServiceTimeline};
 use super::verdict::{ServiceFacts, Turnover};
-use crate::domain::clients::usage::{ClientRead, ReadProtocol, Usage};
+use crate::domain::clients::usage::{ReadProtocol, Usage};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery, PeerResponses, TimelineQuery};
 use crate::domain::service_records::Service;
 use crate::platform::clock;
@@ -148,33 +148,22 @@ pub(crate) fn local_activity(
     services: Vec<ServiceKey>,
 ) -> ActivityByService {
     let mut all = BTreeMap::new();
-    let requested: HashSet<_> = services.iter().cloned().collect();
+    let since_ms = clock::unix_ms().saturating_sub(POLL_WINDOW_MS);
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
     for service in services {
         // A subscriber with a UDP port also polls.
         let subscribers = naming.subscriptions.subscribers_of(&service);
         let grpc_subscribers = subscribers.iter().filter(|it| it.port == 0).count();
         let last_change = timeline.last_change(&service);
-        let pollers = BTreeSet::new();
+        let reads = usage.services.get(&service).readers.into_iter().map(|(_, read)| read);
+        let polls = reads.filter(|it| it.last_ms >= since_ms && it.protocol != ReadProtocol::Grpc);
+        let pollers = polls.map(|it| hasher.hash_one(&it.client)).collect();
         let last_receipt = timeline.last_receipt(&service);
         all.insert(
             service,
             ServiceActivity { last_change, last_receipt, grpc_subscribers, pollers },
         );
     }
-    let since_ms = clock::unix_ms().saturating_sub(POLL_WINDOW_MS);
-    usage.services.visit_selected(
-        since_ms,
-        |it, _| requested.contains(it),
-        |service: &ServiceKey, read: &ClientRead| {
-            if read.protocol != ReadProtocol::Grpc
-                && let Some(activity) = all.get_mut(service)
-            {
-                activity
-                    .pollers
-                    .insert(BuildHasherDefault::<DefaultHasher>::new().hash_one(&read.client));
-            }
-        },
-    );
     all
 }
 

@@ -22,7 +22,8 @@ use crate::codec::{glob, name_filter};
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::item::ItemName;
 use crate::domain::clients::signature::{
-    ChannelSignature, MAX_PROBED_NAMES, NameBits, NameProbe, namespace_hash,
+    ChannelSignature, ItemKey, ItemSignature, MAX_PROBED_NAMES, NameBits, NameProbe, name_hash,
+    namespace_hash,
 };
 use crate::domain::clients::usage::{HTTP_READER, ReadProtocol};
 use crate::domain::clients::{sdk, spelling};
@@ -48,9 +49,9 @@ pub(crate) struct ClientSelector<'a> {
     state: State,
     now_ms: u64,
     probe: NameProbe,
-    /// The names of the selected namespace's items. A client that requests one of them in vain in
-    /// another namespace may have meant this one.
-    item_names: HashSet<String, FastHash>,
+    /// The [`name_hash`] of each of the selected namespace's items. A client that requests one of them
+    /// in vain in another namespace may have meant this one.
+    item_names: HashSet<u64, FastHash>,
     /// Those items, unless they are too many for a probe.
     items: Option<Vec<ItemName>>,
     /// Their names that are missing in each namespace that has been seen, by its hash. Environments
@@ -72,9 +73,8 @@ impl<'a> ClientSelector<'a> {
             }
             items.extend((sources.services_in)(namespace).iter().map(ItemName::new));
         }
-        let item_names: HashSet<String, FastHash> =
-            items.iter().map(|it: &ItemName| it.name.clone()).collect();
-        let items = (items.len() <= MAX_PROBED_NAMES).then_some(items);
+        let names: HashSet<&str> = items.iter().map(|it: &ItemName| it.name.as_str()).collect();
+        let item_names = names.iter().copied().map(name_hash).collect();
         let probe = match selection {
             ClientSelection::Name(name) | ClientSelection::AddressHash(name) => {
                 NameProbe::new([name])
@@ -82,8 +82,9 @@ impl<'a> ClientSelector<'a> {
             ClientSelection::NamePattern(_) => NameProbe::default(),
             ClientSelection::Namespace(_)
             | ClientSelection::Namespaces(_)
-            | ClientSelection::Logins(_) => NameProbe::new(&item_names),
+            | ClientSelection::Logins(_) => NameProbe::new(names),
         };
+        let items = (items.len() <= MAX_PROBED_NAMES).then_some(items);
         let mut created = Vec::new();
         let mut namespaces = HashMap::<u64, bool, FastHash>::default();
         let all = state.namespaces().map(|it| [it.id.as_str(), &*it.name]);
@@ -129,19 +130,37 @@ impl<'a> ClientSelector<'a> {
                 .or_insert_with(is_selected)
     }
 
+    fn has_item_name(&self, name: &str) -> bool {
+        self.item_names.contains(&name_hash(name))
+    }
+
     fn may_have_item(&self, namespace: &str, name: &str) -> bool {
-        self.has_namespace(namespace) || self.item_names.contains(name)
+        self.has_namespace(namespace) || self.has_item_name(name)
+    }
+
+    /// Returns whether a usage record can have a selected read. It reads the key, which is not stored
+    /// inline, only for the first record of a namespace that was not created.
+    fn may_have_record(&self, key: &impl ItemKey, item: ItemSignature, readers: &NameBits) -> bool {
+        if !self.is_by_namespace() {
+            return self.probe.may_match(readers);
+        }
+        let known = self.namespaces.borrow().get(&item.namespace).copied();
+        let has_namespace = known.unwrap_or_else(|| {
+            let [namespace, _] = key.namespace_and_name();
+            self.has_namespace(namespace)
+        });
+        has_namespace || self.item_names.contains(&item.name)
     }
 
     fn has_config(&self, key: &GroupKey) -> bool {
         self.has_namespace(key.namespace())
-            || self.item_names.contains(key.data_id()) && self.state.config(key).is_none()
+            || self.has_item_name(key.data_id()) && self.state.config(key).is_none()
     }
 
     fn has_service(&self, key: &ServiceKey) -> bool {
         let node: &Node = self.sources.node;
         self.has_namespace(key.namespace())
-            || self.item_names.contains(key.name()) && !node.naming().is_published(key)
+            || self.has_item_name(key.name()) && !node.naming().is_published(key)
     }
 
     fn has_registration(&self, key: &ServiceKey) -> bool {
@@ -224,27 +243,22 @@ impl<'a> ClientSelector<'a> {
         let ClientSources { auth, usage, .. } = self.sources;
         let since_ms = self.now_ms.saturating_sub(RECENT_REQUEST_MS);
         let http = NameBits::new(HTTP_READER);
-        // A key is not stored inline, so it is read only if the readers' names cannot decide.
-        let by_readers =
-            |readers: &NameBits| (!self.is_by_namespace()).then(|| self.probe.may_match(readers));
         let mut configs = Vec::new();
         // A connection has its own history of config reads.
-        let has_config = |key: &GroupKey, readers: &NameBits| {
-            readers.may_contain(&http)
-                && by_readers(readers)
-                    .unwrap_or_else(|| self.may_have_item(key.namespace(), key.data_id()))
+        let has_config = |key: &GroupKey, item: ItemSignature, readers: &NameBits| {
+            readers.may_contain(&http) && self.may_have_record(key, item, readers)
         };
-        usage.configs.visit_selected(since_ms, has_config, |key, read| {
+        usage.configs.visit_items(since_ms, has_config, |key, read| {
             let is_selected = self.is_by_namespace() || self.has_client(&read.client);
             if is_selected && read.protocol == ReadProtocol::Http {
                 configs.push((key.clone(), read.client.address.clone()));
             }
         });
         let mut services = Vec::new();
-        let has_service = |key: &ServiceKey, readers: &NameBits| {
-            by_readers(readers).unwrap_or_else(|| self.may_have_item(key.namespace(), key.name()))
+        let has_service = |key: &ServiceKey, item: ItemSignature, readers: &NameBits| {
+            self.may_have_record(key, item, readers)
         };
-        usage.services.visit_selected(since_ms, has_service, |key, read| {
+        usage.services.visit_items(since_ms, has_service, |key, read| {
             let is_selected = self.is_by_namespace() || self.has_client(&read.client);
             if is_selected && read.protocol != ReadProtocol::Dns {
                 services.push((key.clone(), read.client.address.clone()));

@@ -1,7 +1,6 @@
 //! Keeps the usage records current, and saves them in the data directory.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::Hash;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +20,7 @@ use super::attribution;
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
 use super::table::UsageTable;
-use crate::domain::clients::signature::NameBits;
+use crate::domain::clients::signature::{ItemKey, NameBits};
 use crate::platform::blocking;
 use crate::platform::clock;
 
@@ -55,7 +54,7 @@ struct SavedUsage {
 /// of the whole table would double its memory.
 struct SavedTable<'a, K>(&'a UsageTable<K>, fn(&K) -> &str);
 
-impl<K: Clone + Eq + Hash> Serialize for SavedTable<'_, K> {
+impl<K: ItemKey> Serialize for SavedTable<'_, K> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(table, key_text) = self;
         serializer

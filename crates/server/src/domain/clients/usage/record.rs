@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::auth::MAX_CLIENT_CHARS;
 use crate::codec::fast_hash::FastHash;
 use crate::domain::clients::client_identity::ClientIdentity;
-use crate::domain::clients::signature::NameBits;
+use crate::domain::clients::signature::{ItemSignature, NameBits};
 
 /// The name that marks a [`UsageRecord`] with a read over HTTP.
 pub(crate) const HTTP_READER: &str = "\0http";
@@ -210,6 +210,9 @@ pub(crate) struct UsageRecord {
     /// The result of [`ClientRead::add_names`] for at least the current readers.
     #[serde(skip)]
     pub(super) names: NameBits,
+    /// The signature of the record's key. Unlike the key, it is stored inline.
+    #[serde(skip)]
+    pub(super) item: ItemSignature,
 }
 
 impl UsageRecord {

@@ -155,6 +155,55 @@ async fn selected_clients_equal_their_rows_in_complete_list() {
     assert_contains(&error, &["cannot show client", "1 node did not respond"]);
 }
 
+/// Waits until `/problems` has the client problems with these codes.
+async fn expect_problems(auth: &AuthCluster, token: &str, query: &str, expected: &str) {
+    wait_until_eq((query, expected.to_owned()), async || {
+        let report = get(auth, 0, token, &format!("/quorate/v1/problems?{query}")).await;
+        let all = report["problems"].as_array().unwrap().iter();
+        let own = all.filter(|it| it["subject"]["type"] == "clients");
+        let mut codes: Vec<_> = own.map(|it| it["code"].as_str().unwrap()).collect();
+        codes.sort_unstable();
+        (query, codes.join(" "))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn problems_of_namespace_omit_those_in_other_namespaces() {
+    let auth = AuthCluster::start(1).await;
+    let admin = auth.token("nacos");
+    let mut client = SdkConnection::open(&auth.cluster.nodes()[0], "127.0.6.1", "two", admin).await;
+    assert!(client.register_at("prod/g/two", "127.0.6.1").await.is_success());
+    client.subscribe("dev/g/nowhere").await;
+    expect_problems(&auth, admin, "namespace=dev", "client_missing").await;
+    expect_part(&auth, 0, [admin; 2], "namespace=prod", "two").await;
+    expect_problems(&auth, admin, "namespace=prod", "").await;
+}
+
+#[tokio::test]
+async fn selection_forgets_connection_whose_entry_is_reused() {
+    let auth = AuthCluster::start(1).await;
+    let admin = auth.token("nacos");
+    let node = &auth.cluster.nodes()[0];
+    for (address, name) in [("127.0.6.1", "first"), ("127.0.6.2", "second")] {
+        let mut client = SdkConnection::open(node, address, name, admin).await;
+        let query = format!("namespace={name}");
+        assert!(client.register_at(&format!("{name}/g/app"), address).await.is_success());
+        expect_part(&auth, 0, [admin; 2], &query, name).await;
+        drop(client);
+        // The record of the closed connection takes over, also for the address of its socket.
+        for query in [query, format!("client={name}"), "address=127.0.0.1".to_owned()] {
+            wait_until_eq(Some(Value::Bool(false)), async || {
+                let all = rows(&auth, 0, admin, &query).await;
+                let own = all.iter().find(|it| it["application"] == name);
+                own.map(|it| it["isConnected"].clone())
+            })
+            .await;
+        }
+    }
+    expect_part(&auth, 0, [admin; 2], "namespace=first", "first").await;
+}
+
 #[tokio::test]
 #[ignore = "upgrade: needs the last release's binary"]
 async fn selections_work_in_both_directions_with_last_release() {

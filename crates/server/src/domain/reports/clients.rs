@@ -190,7 +190,9 @@ pub(crate) async fn findings(
     let filter = ClientFilter { namespace: namespace.clone(), ..ClientFilter::default() };
     let target = filter.target(viewer);
     let summarize = move |mut groups: Vec<ClientGroup>, _: &[Holder<'_>]| {
-        groups.retain(|it| namespace.as_ref().is_none_or(|id| filter::belongs_to(it, id)));
+        if let Some(id) = &namespace {
+            filter::limit_to_namespace(&mut groups, id);
+        }
         (group_by_cause(&groups), group_by_credential(&groups))
     };
     let Surveyed { summary, silent_nodes, is_cut, refresh_after_ms, .. } =

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::grouping::ClientGroup;
+use super::row::ClientItem;
 use crate::auth::{Action, Area, Caller};
 use crate::codec::name_filter;
 use crate::domain::clients::client_identity::ClientIdentity;
@@ -138,13 +139,24 @@ pub(super) fn addresses_of(
 /// its login can belong to any namespace.
 pub(super) fn belongs_to(group: &ClientGroup, namespace: &str) -> bool {
     group.channels.iter().all(|it| it.finding.is_some())
-        || group
-            .findings()
-            .iter()
-            .any(|it| matches!(it, ClientFinding::WrongNamespace { id, .. } if id == namespace))
-        || group.items.iter().any(|it| {
-            let intended = it.suggestion.as_ref().filter(|_| it.finding.is_some());
-            it.item.namespace == namespace
-                || intended.is_some_and(|it| it.item.namespace == namespace)
-        })
+        || group.items.iter().any(|it| concerns(it, namespace))
+}
+
+/// Returns whether an item is in a namespace, or was probably meant to be.
+fn concerns(item: &ClientItem, namespace: &str) -> bool {
+    let finding = item.finding.as_deref();
+    let intended = item.suggestion.as_ref().filter(|_| finding.is_some());
+    item.item.namespace == namespace
+        || intended.is_some_and(|it| it.item.namespace == namespace)
+        || matches!(finding, Some(ClientFinding::WrongNamespace { id, .. }) if id == namespace)
+}
+
+/// Keeps the clients of a namespace, without the problems that they have in other namespaces.
+pub(super) fn limit_to_namespace(groups: &mut Vec<ClientGroup>, namespace: &str) {
+    groups.retain(|it| belongs_to(it, namespace));
+    let is_kept = |item: &ClientItem| item.finding.is_none() || concerns(item, namespace);
+    // Replicas share their items, so a list is copied only if it changes.
+    for group in groups.iter_mut().filter(|it| !it.items.iter().all(is_kept)) {
+        group.items = group.items.iter().filter(|it| is_kept(it)).cloned().collect();
+    }
 }

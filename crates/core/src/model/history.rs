@@ -229,6 +229,14 @@ impl TrimHistory {
     }
 }
 
+/// Maximum length of each name of a history entry in the audit log.
+pub(crate) const MAX_NAME_BYTES: usize = 1024;
+
+/// Truncates a name to [`MAX_NAME_BYTES`].
+pub(crate) fn bounded(name: &str) -> &str {
+    name.split_at(name.floor_char_boundary(MAX_NAME_BYTES)).0
+}
+
 /// Encodes a history entry as a row.
 pub(crate) fn row(history: &HistoryRecord) -> Bytes {
     let mut row = Vec::new();

@@ -8,13 +8,11 @@ use std::fmt;
 use parking_lot::Mutex;
 
 use super::RowChange;
-use crate::model::history::{HistoryRecord, Operation};
+use crate::model::history::{HistoryRecord, Operation, bounded};
 use crate::time::{LogTime, Revision};
 
 /// Maximum size of the queue, which is enough for about 80,000 changes. Further ones are dropped.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
-/// Maximum length of each name in a [`ChangeSummary`].
-const MAX_NAME_BYTES: usize = 1024;
 
 /// A history entry's author and config, without the content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +37,6 @@ pub struct ChangeSummary<'a> {
 
 impl<'a> From<&'a HistoryRecord> for ChangeSummary<'a> {
     fn from(record: &'a HistoryRecord) -> Self {
-        let bounded = |name: &'a str| name.split_at(name.floor_char_boundary(MAX_NAME_BYTES)).0;
         Self {
             id: record.id,
             revision: record.revision,
@@ -170,6 +167,7 @@ impl ChangeFeed {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::history::MAX_NAME_BYTES;
 
     #[test]
     fn full_batch_keeps_oldest_changes_and_counts_the_rest() {

@@ -59,6 +59,8 @@ pub struct HistoryEntry {
     bytes: u32,
     /// The entry's contribution to the state hash. An array avoids the padding that a `u128` needs.
     digest: [u8; 16],
+    /// The [`fingerprint`] of the author's name. It is neither stored nor part of the state hash.
+    author: [u8; 2],
     payload: Mutex<PayloadLocation>,
 }
 
@@ -80,6 +82,13 @@ enum PayloadLocation {
     File(RecordLocation),
 }
 
+/// Returns a checksum of a user name that fits in the padding of a [`HistoryEntry`]. A long name has
+/// the same checksum as its truncated form, which the audit log shows.
+fn fingerprint(user: &str) -> [u8; 2] {
+    let [first, second, ..] = crc32c::crc32c(history::bounded(user).as_bytes()).to_le_bytes();
+    [first, second]
+}
+
 impl HistoryEntry {
     fn new(summary: &HistorySummary<'_>, key: GroupKey, payload: PayloadLocation) -> Self {
         Self {
@@ -96,6 +105,7 @@ impl HistoryEntry {
             time: summary.time,
             bytes: u32::try_from(summary.bytes).unwrap_or(u32::MAX),
             digest: summary.digest().to_be_bytes(),
+            author: fingerprint(summary.user),
             payload: Mutex::new(payload),
         }
     }
@@ -193,6 +203,13 @@ impl HistoryEntry {
 
     fn payload(&self) -> PayloadLocation {
         self.payload.lock().clone()
+    }
+
+    /// Returns a predicate that accepts every entry that `user` wrote, without reading from disk.
+    /// It also accepts the entries of about one in 65,536 other users.
+    pub fn may_be_by(user: &str) -> impl Fn(&Self) -> bool + use<> {
+        let author = fingerprint(user);
+        move |entry: &Self| entry.author == author
     }
 
     /// Returns the name of the gray release, or `None` for formal content.

@@ -131,3 +131,17 @@ async fn flood_of_changes_hides_neither_earlier_change_nor_login() {
     let broken = admin_command(&auth.cluster, &["audit", "verify"]).await.expect_failure();
     assert!(broken.contains("in changes/: ") && broken.contains("was modified"), "{broken}");
 }
+
+#[tokio::test]
+async fn user_query_skips_history_of_other_authors() {
+    let auth = AuthCluster::start_with(1, Options::default().with("--audit-files", "0")).await;
+    let client = auth.cluster.client(0);
+    post(client, auth.token("dev"), "changes", &publishes(["mine".to_owned()], "x")).await;
+    // These are more entries than one page reads from disk.
+    for batch in 0..3 {
+        let body = publishes((0..1000).map(|number| format!("bulk-{batch}-{number}")), "x");
+        post(client, auth.token("nacos"), "changes", &body).await;
+    }
+    let (_, page) = auth.request_as("nacos", "GET", "/quorate/v1/audit?user=dev&limit=9").await;
+    assert!(page.contains("dev:g:config/mine") && page.contains(r#""isCut":false"#), "{page}");
+}

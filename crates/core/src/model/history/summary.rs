@@ -21,7 +21,7 @@ pub(crate) struct HistorySummary<'a> {
     /// The size of a gray release's rule, application name and encrypted data key, which `bytes`
     /// leaves out. A rule's IP address list can be far larger than the content.
     pub(crate) gray_metadata_bytes: usize,
-    user: &'a str,
+    pub(crate) user: &'a str,
     ip: &'a str,
     note: &'a str,
     cause: Cause,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_core::command::Command;
-use quorate_core::store::{ChangeSummary, State};
+use quorate_core::store::{ChangeSummary, HistoryEntry, State};
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
@@ -174,13 +174,15 @@ fn add_history(state: &State, filter: &AuditFilter, found: &mut FoundRecords) {
     let mut budget = ScanBudget::new(filter, max_entries, max_bytes);
     let until_ms = filter.until_ms.unwrap_or(u64::MAX);
     let prefilter = AuditPrefilter::new(filter);
+    let may_be_by_user = filter.user.as_deref().map(HistoryEntry::may_be_by);
     for entry in state.all_history().rev().filter(|entry| entry.time.0 <= until_ms) {
         if entry.time.0 < budget.since_ms {
             return;
         }
-        // Filter on everything but the user first, because the author is known only after the entry
-        // is read from disk.
-        if !prefilter.may_match_key(entry.key.as_str())
+        // Rule out entries by the index first. It has only a fingerprint of the author, so the name
+        // is compared after the entry is read from disk.
+        if may_be_by_user.as_ref().is_some_and(|may_be_by_user| !may_be_by_user(entry.as_ref()))
+            || !prefilter.may_match_key(entry.key.as_str())
             || !filter.matches_ignoring_user(&AuditedChange::without_author(entry).to_record())
         {
             continue;

@@ -34,6 +34,21 @@ fn reopened(dir: &Path, file_bytes: u64, applied: u64) -> HistoryFiles {
 }
 
 #[test]
+fn author_is_recognized_in_applied_and_loaded_entries() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    let applied = records(&[b"a"]).remove(0);
+    let mut history_files = HistoryFiles::create(dir, MIB, HistoryKeys::default()).unwrap();
+    history_files.put(&applied, 1).unwrap();
+    history_files.commit().unwrap();
+    let loaded = read(dir, Some(1), 0, &Keys::default()).unwrap().0.remove(0);
+    for entry in [&*applied, &*loaded] {
+        assert!(HistoryEntry::may_be_by("nacos")(entry));
+        assert!(!HistoryEntry::may_be_by("reviewer")(entry));
+    }
+}
+
+#[test]
 fn open_truncates_torn_and_unapplied_records() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path();

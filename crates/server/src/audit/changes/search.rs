@@ -59,14 +59,21 @@ pub(crate) fn newest(directory: &Path, filter: &AuditFilter) -> io::Result<Found
         }
         ControlFlow::Continue(())
     };
-    scan_back(directory, until_ms, |line| {
-        if let Some(time_ms) = change_time(line).filter(|_| !prefilter.may_match(line)) {
-            return examine(time_ms, line.len().div_ceil(SKIPPED_BYTES), None);
+    // Returns the time of the oldest change in lines that have no match.
+    let skipped_to = |lines: &[u8]| change_time(lines).filter(|_| !prefilter.may_match(lines));
+    scan_back(directory, until_ms, |block| {
+        if let Some(time_ms) = skipped_to(block) {
+            return examine(time_ms, block.len().div_ceil(SKIPPED_BYTES), None);
         }
-        parse(line).into_iter().rev().try_for_each(|change| {
-            let is_match = filter.user.as_ref().is_none_or(|user| *user == change.user)
-                && filter.matches(&change.to_record());
-            examine(change.time_ms, 1, is_match.then_some(change))
+        last_to_first(block).try_for_each(|line| {
+            if let Some(time_ms) = skipped_to(line) {
+                return examine(time_ms, line.len().div_ceil(SKIPPED_BYTES), None);
+            }
+            parse(line).into_iter().rev().try_for_each(|change| {
+                let is_match = filter.user.as_ref().is_none_or(|user| *user == change.user)
+                    && filter.matches(&change.to_record());
+                examine(change.time_ms, 1, is_match.then_some(change))
+            })
         })
     })?;
     Ok(found)
@@ -75,8 +82,9 @@ pub(crate) fn newest(directory: &Path, filter: &AuditFilter) -> io::Result<Found
 /// Returns the position of the change that was written last, or the lowest one if there is none.
 pub(super) fn last_position(directory: &Path) -> io::Result<ChangePosition> {
     let mut last = None;
-    scan_back(directory, u64::MAX, |line| {
-        last = parse(line).last().map(AuditedChange::position);
+    scan_back(directory, u64::MAX, |block| {
+        last =
+            last_to_first(block).find_map(|line| parse(line).last().map(AuditedChange::position));
         if last.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     Ok(last.unwrap_or_default())
@@ -87,7 +95,7 @@ fn parse(line: &[u8]) -> Vec<AuditedChange<'static>> {
     serde_json::from_slice::<ChangeLine<'_>>(line).unwrap_or_default().changes
 }
 
-/// Visits the lines that can have changes at or before `until_ms`, newest first.
+/// Visits the blocks that can have changes at or before `until_ms`, newest first.
 fn scan_back(
     directory: &Path,
     until_ms: u64,
@@ -96,8 +104,7 @@ fn scan_back(
     for (_, path) in reader::list_if_exists(directory)?.into_iter().rev() {
         let Some(mut file) = BlockFile::open(&path)? else { continue };
         for block in (0..count_blocks_until(&mut file, until_ms)?).rev() {
-            let lines = file.lines(block)?;
-            if last_to_first(&lines).try_for_each(&mut visit).is_break() {
+            if visit(&file.lines(block)?).is_break() {
                 return Ok(());
             }
         }

@@ -162,3 +162,17 @@ fn bounded_pages_cover_all_blocks_and_files() {
         assert_eq!(authors(temp_dir.path(), newest), (expected, 1));
     }
 }
+
+#[test]
+fn user_search_skips_blocks_of_other_authors() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    // These are more lines than a query examines one by one.
+    let lines = (1..=60_000_u64).map(|number| {
+        let user = if number % 25_000 == 1 { "2" } else { "1" };
+        let change = (number, number, number, user, "", "publish", "prod", "G", "app", "");
+        serde_json::json!({"changes": [change]}).to_string() + "\n"
+    });
+    std::fs::write(reader::path(temp_dir.path(), 1), lines.collect::<String>()).unwrap();
+    let user = AuditFilter { user: Some("2".to_owned()), ..AuditFilter::default() };
+    assert_eq!(authors(temp_dir.path(), user), (vec![2; 3], 1));
+}

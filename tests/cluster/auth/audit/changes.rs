@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use quorate::codec::date::iso8601;
 use serde_json::{Value, json};
 
 use super::audit_records;
@@ -144,4 +145,23 @@ async fn user_query_skips_history_of_other_authors() {
     }
     let (_, page) = auth.request_as("nacos", "GET", "/quorate/v1/audit?user=dev&limit=9").await;
     assert!(page.contains("dev:g:config/mine") && page.contains(r#""isCut":false"#), "{page}");
+}
+
+#[tokio::test]
+async fn since_time_is_exact_to_the_millisecond() {
+    let auth = AuthCluster::start_with(1, Options::default()).await;
+    let client = auth.cluster.client(0);
+    post(client, auth.token("dev"), "changes", &publishes(["x1", "x2"].map(str::to_owned), "x"))
+        .await;
+    let page = admin_ok(&auth.cluster, &["audit", "--json", "--resource", "config/x"]).await;
+    let page: Value = serde_json::from_str(&page).unwrap();
+    let time_ms = page["records"][0]["timeMs"].as_u64().unwrap();
+    // With a limit of 1, the page of surplus records has a cursor.
+    for (since_ms, limit, expected) in
+        [(time_ms, "9", 2), (time_ms + 1, "9", 0), (time_ms + 1, "1", 0)]
+    {
+        let since = iso8601(since_ms);
+        let args = ["--resource", "config/x", "--since", since.as_str(), "--limit", limit];
+        assert_eq!(audit_records(&auth, &args).await.len(), expected, "{args:?}");
+    }
 }

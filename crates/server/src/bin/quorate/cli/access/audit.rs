@@ -11,16 +11,20 @@ use quorate::audit::chain::ChainCheck;
 use quorate::codec::date::iso8601;
 use quorate::codec::form::encoded;
 use quorate::domain::access::audit::ClusterAuditCheck;
+use quorate::platform::clock;
 use serde::{Deserialize, Serialize};
 
-use self::args::{AuditArgs, AuditCommand, AuditFilterFlags};
+use self::args::{AuditArgs, AuditCommand, AuditFilterFlags, PeriodStart};
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{escape_control_chars, or_dash, plain_text, row, table};
 
-const DEFAULT_SINCE: Duration = Duration::from_hours(24);
+const DEFAULT_SINCE: PeriodStart = PeriodStart::Age(Duration::from_hours(24));
+/// The server takes only an age. For a time, the CLI asks for this much more and drops the surplus,
+/// so that neither the duration of the requests nor clock skew shifts the period.
+const SINCE_MARGIN: Duration = Duration::from_mins(5);
 /// The largest page that the server returns, which is also the default of `--limit`.
 const MAX_PAGE_RECORDS: usize = 10_000;
 
@@ -43,8 +47,14 @@ async fn list(
     before: AuditFilterFlags,
     after: AuditFilterFlags,
 ) -> Result<CommandOutput> {
-    let since = after.since.or(before.since).unwrap_or(DEFAULT_SINCE);
-    let mut path = format!("/quorate/v1/audit?since={}s", since.as_secs());
+    let (age, since_ms) = match after.since.or(before.since).unwrap_or(DEFAULT_SINCE) {
+        PeriodStart::Age(age) => (age, 0),
+        PeriodStart::Time(time_ms) => {
+            let age = Duration::from_millis(clock::unix_ms().saturating_sub(time_ms));
+            (age + SINCE_MARGIN, time_ms)
+        }
+    };
+    let mut path = format!("/quorate/v1/audit?since={}s", age.as_secs());
     for (name, text) in [
         ("user", after.user.or(before.user)),
         ("action", after.action.or(before.action)),
@@ -54,7 +64,7 @@ async fn list(
         path.extend(text.map(|text| format!("&{name}={}", encoded(&text))));
     }
     let limit = after.limit.or(before.limit).map_or(MAX_PAGE_RECORDS, NonZeroUsize::get);
-    let list = read_pages(ctx, &path, limit).await?;
+    let list = read_pages(ctx, &path, since_ms, limit).await?;
     Ok(ctx.format_result(&list, format_records(&list)).into())
 }
 
@@ -70,19 +80,26 @@ struct AuditList {
     next: Option<String>,
 }
 
-/// Follows the cursor until it has `limit` records. The server bounds what it examines for one
-/// page, so a page can be empty although older records match.
-async fn read_pages(ctx: &CommandContext, path: &str, limit: usize) -> Result<AuditList> {
+/// Follows the cursor until it has `limit` records, or all from Unix time `since_ms` on. The server
+/// bounds what it examines for one page, so a page can be empty although older records match.
+async fn read_pages(
+    ctx: &CommandContext,
+    path: &str,
+    since_ms: u64,
+    limit: usize,
+) -> Result<AuditList> {
     let mut list = AuditList::default();
     loop {
         let page_size = (limit - list.records.len()).min(MAX_PAGE_RECORDS);
         let after = list.next.as_deref().map(|next| format!("&after={}", encoded(next)));
         let path = format!("{path}&limit={page_size}{}", after.unwrap_or_default());
         let AuditList { records, is_cut, silent_nodes, next } = ctx.server.get_json(&path).await?;
-        list.records.extend(records.into_iter().rev());
+        // The further pages are then outside the period, so they are not missing from the result.
+        let ends_early = next.is_some() && records.first().is_some_and(|it| it.time_ms < since_ms);
+        list.records.extend(records.into_iter().rev().filter(|it| it.time_ms >= since_ms));
         list.silent_nodes = list.silent_nodes.max(silent_nodes);
-        list.is_cut = is_cut;
-        list.next = next;
+        list.is_cut = is_cut && !ends_early;
+        list.next = next.filter(|_| !ends_early);
         if list.next.is_none() || list.records.len() >= limit {
             list.records.reverse();
             return Ok(list);

@@ -1,17 +1,7 @@
 //! The value of every flag that takes a point in time.
 
-use std::time::Duration;
-
 use quorate::codec::time::{self, InvalidTime, ZonedTime};
 use quorate::platform::clock;
-
-/// Converts the value to the time that has passed since, rounded up to whole seconds.
-/// Returns `None` for a time in the future.
-pub(in crate::cli) fn age(text: &str) -> Result<Option<Duration>, InvalidTime> {
-    let now_ms = clock::unix_ms();
-    let age_ms = now_ms.checked_sub(time::parse(text, now_ms)?.unix_ms());
-    Ok(age_ms.map(|age_ms| Duration::from_secs(age_ms.div_ceil(1000).max(1))))
-}
 
 /// Converts the value to Unix milliseconds.
 pub(in crate::cli) fn unix_ms(text: &str) -> Result<u64, InvalidTime> {

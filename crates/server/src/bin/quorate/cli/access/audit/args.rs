@@ -3,8 +3,10 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use quorate::codec::time::InvalidTime;
+use quorate::platform::clock;
 use quorate::settings::duration;
 
 use crate::cli::args::time_arg;
@@ -31,7 +33,7 @@ pub(super) enum AuditCommand {
 pub(super) struct AuditFilterFlags {
     /// Maximum age of the records, or a time such as "2026-03-01 14:30 +08:00" [default: 24h]
     #[arg(long, value_name = "AGE|TIME", value_parser = age_or_time)]
-    pub(super) since: Option<Duration>,
+    pub(super) since: Option<PeriodStart>,
     /// Show only the records of this user
     #[arg(long)]
     pub(super) user: Option<String>,
@@ -49,9 +51,20 @@ pub(super) struct AuditFilterFlags {
     pub(super) refused: bool,
 }
 
-fn age_or_time(text: &str) -> anyhow::Result<Duration> {
-    match time_arg::age(text) {
-        Err(InvalidTime::Unknown) => Ok(duration(text)?),
-        age => age?.ok_or_else(|| anyhow::anyhow!("the time is in the future")),
-    }
+/// The value of `--since`.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum PeriodStart {
+    /// An age, which the server's clock measures.
+    Age(Duration),
+    /// A Unix time in milliseconds.
+    Time(u64),
+}
+
+fn age_or_time(text: &str) -> anyhow::Result<PeriodStart> {
+    let time_ms = match time_arg::unix_ms(text) {
+        Err(InvalidTime::Unknown) => return Ok(PeriodStart::Age(duration(text)?)),
+        time_ms => time_ms?,
+    };
+    ensure!(time_ms <= clock::unix_ms(), "the time is in the future");
+    Ok(PeriodStart::Time(time_ms))
 }

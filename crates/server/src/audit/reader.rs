@@ -92,7 +92,10 @@ pub(crate) fn newest(
 }
 
 /// Returns whether a block can have records in a period, given the times of its first record and of
-/// the next block's. If the clock went back in between, it can have any.
+/// the next block's. If the second is earlier, the clock went back, and the block can have any.
+///
+/// A clock step that these two times do not show can hide records. Detecting it would take reading
+/// every block for every page.
 fn may_overlap(first_ms: Option<u64>, next_ms: Option<u64>, period: RangeInclusive<u64>) -> bool {
     let Some((first_ms, next_ms)) = first_ms.zip(next_ms) else { return true };
     first_ms > next_ms

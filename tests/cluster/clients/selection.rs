@@ -205,6 +205,38 @@ async fn selection_forgets_connection_whose_entry_is_reused() {
 }
 
 #[tokio::test]
+async fn limited_user_sees_wrong_namespace_unless_it_may_be_foreign() {
+    let auth = AuthCluster::start(1).await;
+    admin_ok(&auth.cluster, &["namespace", "create", "prod", "--name", "Production"]).await;
+    let admin = auth.token("nacos");
+    let limited = auth.add_user("team", "prod:*:*", "r").await;
+    let other_group = auth.add_user("narrow", "prod:other:*", "r").await;
+    let node = &auth.cluster.nodes()[0];
+    let mut provider = SdkConnection::open(node, "127.0.6.1", "provider", admin).await;
+    assert!(provider.register_at("Production/g/orders", "127.0.6.1").await.is_success());
+    let mut caller = SdkConnection::open(node, "127.0.6.2", "caller", admin).await;
+    caller.subscribe("PROD/g/nowhere").await;
+    let mut tasks = JoinSet::new();
+    tasks.spawn(provider.stay_connected());
+    tasks.spawn(caller.stay_connected());
+
+    let both = "client_wrong_namespace client_wrong_namespace";
+    expect_problems(&auth, admin, "namespace=prod", both).await;
+    for query in ["", "namespace=prod"] {
+        expect_problems(&auth, &limited, query, both).await;
+    }
+    expect_part(&auth, 0, [&*limited; 2], "", "caller provider").await;
+    expect_part(&auth, 0, [&*other_group; 2], "", "").await;
+
+    // A namespace with a config exists, even if it was not created.
+    auth.expect_ok("POST", &format!("{}&content=1", config_path("Production", "a"))).await;
+    expect_part(&auth, 0, [&*limited; 2], "", "caller").await;
+    // The other client can now belong to a namespace that the user may not see.
+    admin_ok(&auth.cluster, &["namespace", "create", "secret", "--name", "PROD"]).await;
+    expect_part(&auth, 0, [&*limited; 2], "", "").await;
+}
+
+#[tokio::test]
 #[ignore = "upgrade: needs the last release's binary"]
 async fn selections_work_in_both_directions_with_last_release() {
     let home = tempfile::tempdir().unwrap();

@@ -55,6 +55,18 @@ pub(super) fn check_items(
     items
 }
 
+/// Returns the finding for a missing item. Without a match, its namespace can still be the mistake.
+fn missing(
+    item: ItemName,
+    suggestion: Option<ItemSuggestion>,
+    suggester: &Suggester,
+) -> ClientFinding {
+    match suggester.sole_intended_namespace(&item.namespace).filter(|_| suggestion.is_none()) {
+        Some(id) => ClientFinding::WrongNamespace { namespace: item.namespace, id: id.to_owned() },
+        None => ClientFinding::Missing { item, suggestion },
+    }
+}
+
 /// All requests of a client, which show whether it needs a missing item.
 struct RequestPattern<'a> {
     channels: &'a [ChannelUses<'a>],
@@ -143,8 +155,7 @@ impl<'a> RequestPattern<'a> {
                 let is_mistake = suggestion
                     .as_ref()
                     .is_some_and(|it| is_service || self.is_mistake(name, it, suggester));
-                (is_needed || is_mistake)
-                    .then(|| ClientFinding::Missing { item, suggestion: suggestion.clone() })
+                (is_needed || is_mistake).then(|| missing(item, suggestion.clone(), suggester))
             }
             _ if !is_running => None,
             ItemStatus::Outdated => Some(ClientFinding::Outdated { item }),

@@ -13,7 +13,9 @@ use crate::auth::{Action, Caller};
 use crate::domain::clients::client_identity::{ClientIdentity, NameSource};
 use crate::domain::clients::config_client::EndKind;
 use crate::domain::clients::finding::ClientFinding;
-use crate::domain::clients::item::{ClientItemKind, ItemRelation, ItemStatus, NameDifference};
+use crate::domain::clients::item::{
+    ClientItemKind, ItemName, ItemRelation, ItemStatus, NameDifference,
+};
 use crate::domain::clients::model::process::{ClientProcess, ReportedChannel};
 use crate::domain::clients::model::report::{ChannelKind, RECENT_REQUEST_MS};
 use crate::domain::clients::sdk;
@@ -195,7 +197,7 @@ pub(super) fn group(
                     });
                 }
                 let items = check_items(&uses, phase, changes, suggester).into_iter();
-                items.filter(|it| is_visible(it, viewer)).collect::<Rc<[_]>>()
+                items.filter(|it| is_visible(it, viewer, suggester)).collect::<Rc<[_]>>()
             }));
         let items = if cause.is_some() { deny_all(&items) } else { items };
         let revocation = (cause.is_some() && phase == ClientPhase::Stopped)
@@ -235,8 +237,15 @@ fn deny_all(items: &[ClientItem]) -> Rc<[ClientItem]> {
     items.iter().map(deny).collect()
 }
 
-/// A request with a namespace's display name is visible to those who may read the intended item.
-fn is_visible(item: &ClientItem, viewer: &Caller) -> bool {
-    viewer.can(&item.item, Action::Read)
-        || item.suggestion.as_ref().is_some_and(|it| it.difference == NameDifference::NamespaceId)
+/// Returns whether the viewer may read an item. A request with a namespace's display name or
+/// misspelled ID is also visible to those who may read the intended item.
+fn is_visible(item: &ClientItem, viewer: &Caller, suggester: &Suggester) -> bool {
+    if viewer.can(&item.item, Action::Read) {
+        return true;
+    }
+    let Some(id) = suggester.sole_intended_namespace(&item.item.namespace) else { return false };
+    let intended = ItemName { namespace: id.to_owned(), ..item.item.clone() };
+    item.suggestion.as_ref().is_some_and(|it| it.difference == NameDifference::NamespaceId)
+        || matches!(item.finding.as_deref(), Some(ClientFinding::WrongNamespace { .. }))
+            && viewer.can(&intended, Action::Read)
 }

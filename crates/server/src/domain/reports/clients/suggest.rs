@@ -53,6 +53,8 @@ pub(super) struct Suggester {
     namespaces: BTreeMap<String, String>,
     /// The IDs of all created namespaces, including those that the viewer may not see.
     created: HashSet<String>,
+    /// The state that the index was loaded from.
+    state: State,
     /// The items by their [`normalized`] name.
     items: BTreeMap<String, Vec<ItemName>>,
     names: HashMap<NameFamily, SortedNames>,
@@ -75,6 +77,7 @@ impl Suggester {
             |kind: ClientItemKind| Vec::from_iter(missing.iter().filter(|it| it.kind == kind));
         this.load_configs(&state, viewer, &of_kind(ClientItemKind::Config));
         this.load_services(node, viewer, &of_kind(ClientItemKind::Service));
+        this.state = state;
         this
     }
 
@@ -157,6 +160,18 @@ impl Suggester {
         }
         let found = self.namespaces.iter().find(|(id, name)| spelling::means(requested, id, name));
         found.map(|(id, _)| id.as_str())
+    }
+
+    /// Like [`Self::intended_namespace`], if `requested` cannot be anyone else's namespace: it has no
+    /// config, and does not also resemble a namespace that the viewer may not see.
+    pub(super) fn sole_intended_namespace(&self, requested: &str) -> Option<&str> {
+        let intended = self.intended_namespace(requested)?;
+        let has_configs = NamespaceId::parse(requested)
+            .is_ok_and(|id| self.state.configs_in(&id).next().is_some());
+        let mut hidden =
+            self.state.namespaces().filter(|it| !self.namespaces.contains_key(it.id.as_str()));
+        let is_ambiguous = hidden.any(|it| spelling::means(requested, it.id.as_str(), &it.name));
+        (!has_configs && !is_ambiguous).then_some(intended)
     }
 
     pub(super) fn exists(&self, item: &ItemName) -> bool {

@@ -17,15 +17,16 @@ pub(crate) const MAX_PROBED_NAMES: usize = 128;
 const NO_NAMESPACE: u64 = 0;
 const SEVERAL_NAMESPACES: u64 = u64::MAX;
 
-/// A set of names. Each name sets one bit in each word, so a set of 12 names appears to have 0.1% of
-/// all others.
+/// A set of names. Each name sets one bit in each half of each word, so a set of 15 names appears to
+/// have 0.04% of all others.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct NameBits([u64; 4]);
 
 impl NameBits {
     pub(crate) fn new(name: &str) -> Self {
-        let [first, second, third, fourth, ..] = name_hash(name).to_le_bytes();
-        Self([first, second, third, fourth].map(|byte| 1_u64 << (byte % 64)))
+        let hash = name_hash(name);
+        let bit = |shift: u32| 1_u64 << ((hash >> shift) % 32);
+        Self([0, 16, 32, 48].map(|shift| bit(shift) | (bit(shift + 8) << 32)))
     }
 
     /// Adds a name, unless it is empty.
@@ -180,7 +181,7 @@ mod tests {
         assert_eq!(shared.load().names, plain.names);
         let passes = |number| NameProbe::new([format!("app-{number}.yml")]).may_match(&plain.names);
         assert!((0..12).all(passes));
-        assert!((12..10_000).filter(|number| passes(*number)).count() < 100);
+        assert!((12..10_000).filter(|number| passes(*number)).count() < 10);
         let is_dev = |hash| hash == namespace_hash("dev");
         assert!(!shared.load().may_use(is_dev) && !plain.may_use(is_dev));
         shared.add_item("test", "a");

@@ -120,15 +120,6 @@ impl Subscriptions {
         self.index.lock().services.keys().cloned().collect()
     }
 
-    /// Returns the subscriptions of an application to the services of a namespace.
-    pub(crate) fn of_application(&self, namespace: &str, name: &str) -> Vec<ServiceKey> {
-        let index = self.index.lock();
-        let own = index.services.iter().filter(|(service, entries)| {
-            service.namespace() == namespace && entries.values().any(|it| it.subscriber.app == name)
-        });
-        own.map(|(service, _)| service.clone()).collect()
-    }
-
     /// Returns the connections that subscribe to each service.
     pub(crate) fn connections(&self) -> SubscribedConnections {
         let mut subscribed = SubscribedConnections::new();

@@ -16,7 +16,7 @@ use crate::domain::clients::frameworks::DUBBO_PROBE;
 use crate::domain::clients::model::facts::connection_id;
 use crate::domain::clients::model::selection::ClientSelector;
 use crate::domain::clients::model::sources::ClientSources;
-use crate::domain::clients::signature::NameProbe;
+use crate::domain::clients::signature::{ChannelSignature, NameProbe, namespace_hash};
 use crate::domain::clients::usage::attribution::NamedReader;
 use crate::domain::clients::usage::observation::Observation;
 use crate::domain::clients::usage::{ClientRead, QUERY_TIMEOUT, ReadProtocol};
@@ -92,6 +92,20 @@ pub(crate) fn instance_addresses(
     all
 }
 
+/// Returns the subscriptions, in a service's namespace, of the connections whose application has the
+/// service's name. A subscriber with a UDP port also polls, so the usage records have its lookups.
+fn namesake_subscriptions(sources: ClientSources<'_>, service: &ServiceKey) -> Vec<ServiceKey> {
+    let probe = NameProbe::new([service.name()]);
+    let namespace = namespace_hash(service.namespace());
+    let may_match = |signature: &ChannelSignature| {
+        signature.may_use(|hash| hash == namespace) && probe.may_match(&signature.names)
+    };
+    let found = sources.connections.select(&may_match);
+    let namesakes = found.filter(|it| it.channel.identity.application == service.name());
+    let targets = namesakes.flat_map(|it| it.subscribed).map(|(target, _)| target);
+    targets.filter(|it| it.namespace() == service.namespace()).collect()
+}
+
 /// Returns this node's current and past lookups of a service and by its instances. Blocking.
 pub(crate) fn local_callers(
     sources: ClientSources<'_>,
@@ -116,7 +130,7 @@ pub(crate) fn local_callers(
     );
     let registrants = own.iter().filter_map(|id| connections.get(connection_id(id)));
     let targets = registrants.flat_map(|it| it.subscribed).map(|(target, _)| target);
-    for target in targets.chain(subscriptions.of_application(service.namespace(), service.name())) {
+    for target in targets.chain(namesake_subscriptions(sources, service)) {
         dependencies.insert(target, now_ms);
     }
     dependencies.remove(service);

@@ -74,8 +74,12 @@ impl CredentialIndex {
         let channels = processes.iter().flat_map(|it| &it.channels);
         let users: HashSet<_> = channels.clone().map(|it| it.identity.user.as_str()).collect();
         let used: HashSet<_> = channels.filter_map(|it| it.credential).collect();
-        let stored = state.kv_entries_with_prefix(Table::User, "");
-        for (key, entry) in stored.filter(|(key, _)| users.contains(&*key.name)) {
+        // A name sorts before all other names that start with it.
+        let stored = users.into_iter().filter_map(|name| {
+            let first = state.kv_entries_with_prefix(Table::User, name).next();
+            first.filter(|(key, _)| *key.name == *name)
+        });
+        for (key, entry) in stored {
             let Some(user) = records::read::<User>(&state, key) else { continue };
             for password in user.credentials {
                 let Some(until_ms) = password.until_ms else { continue };

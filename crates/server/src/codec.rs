@@ -14,7 +14,7 @@
 pub mod archive;
 pub mod base64;
 pub(crate) mod boolean;
-pub(crate) mod bounded_json;
+pub mod bounded_json;
 pub mod date;
 pub(crate) mod escapes;
 pub mod excerpt;

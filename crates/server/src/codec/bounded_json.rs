@@ -33,13 +33,23 @@ pub(crate) enum ParseLimit {
     ReservedKey,
 }
 
-/// Returns the message of a parser error. That of the parser's limit on nesting lacks the number.
+/// Rewords the error for the parser's limit on nesting, whose message lacks the number. Returns
+/// `None` for any other error.
+fn nesting_error(error: &serde_json::Error) -> Option<serde_json::Error> {
+    let message = error.is_syntax().then(|| error.to_string())?;
+    let position = message.strip_prefix("recursion limit exceeded")?;
+    let message = format!("nesting reaches the limit of {MAX_DEPTH} levels{position}");
+    Some(serde_json::Error::custom(message))
+}
+
+/// Returns a parser error whose message names the limit on nesting, if that is the cause.
+pub fn name_limit(error: serde_json::Error) -> serde_json::Error {
+    nesting_error(&error).unwrap_or(error)
+}
+
+/// Returns the message that [`name_limit`] would give an error.
 pub(crate) fn describe(error: &serde_json::Error) -> String {
-    let message = error.to_string();
-    match message.strip_prefix("recursion limit exceeded") {
-        Some(position) => format!("nesting reaches the limit of 128 levels{position}"),
-        None => message,
-    }
+    nesting_error(error).as_ref().unwrap_or(error).to_string()
 }
 
 /// An object or array, and its number of members.
@@ -160,7 +170,7 @@ pub(crate) fn parse_measured<T: DeserializeOwned>(json: &[u8]) -> serde_json::Re
             return Err(error);
         }
     }
-    serde_json::from_slice(json)
+    serde_json::from_slice(json).map_err(name_limit)
 }
 
 /// Replaces each long string with [`LONG_STRING`]. Returns `None` if there is none.
@@ -202,6 +212,15 @@ mod tests {
         assert_eq!(parse_measured::<Vec<String>>(&json).unwrap(), ["a", &long, &long]);
         let error = parse_measured::<(String, String, u8)>(&json).unwrap_err().to_string();
         assert!(error.contains(r#""<long string>", expected u8"#), "{error:.200}");
+    }
+
+    #[test]
+    fn nesting_error_names_limit_and_position() {
+        let json = "[".repeat(200) + &"]".repeat(200);
+        let error = parse::<serde_json::Value>(json.as_bytes(), REQUEST_MEMORY).unwrap_err();
+        let expected = "nesting reaches the limit of 128 levels at line 1 column 128";
+        assert_eq!(error.to_string(), expected);
+        assert_eq!(describe(&error), expected);
     }
 
     #[test]

@@ -32,7 +32,10 @@ pub enum Pitfall {
     DocumentStart,
     #[error("the application cannot decode this escape sequence; write the character itself")]
     Escape,
-    #[error("the content is nested too deeply for Spring Boot to load it")]
+    #[error(
+        "the content is nested too deeply for Spring Boot to load it (limits: 50 levels in YAML, \
+         1,000 in JSON)"
+    )]
     TooDeep,
     #[error("duplicate key: this value replaces an earlier one; remove one of them")]
     DuplicateKey,

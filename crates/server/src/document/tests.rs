@@ -54,6 +54,7 @@ fn limit_errors_name_their_limit() {
         assert!(error.to_string().contains(expected), "{expected}: {error}");
     }
     assert_eq!(check(Yaml, nested(64).as_bytes(), usize::MAX), Ok(()));
+    assert!(super::pitfall::Pitfall::TooDeep.to_string().contains("50 levels in YAML"));
 }
 
 #[test]

@@ -229,7 +229,8 @@ impl ValidationRules {
         bounded_json::tree_bytes(content, memory / 6)?;
         let mut memory = SchemaMemory { used: content.len(), limit: memory / 3 };
         // Parse as a map first, because serde would also accept an array for a struct.
-        let object: Map<String, Value> = serde_json::from_slice(content)?;
+        let object: Map<String, Value> =
+            serde_json::from_slice(content).map_err(bounded_json::name_limit)?;
         let RulesDocument { well_formed, strict, schemas } = serde_json::from_value(object.into())?;
         let well_formed = well_formed
             .into_iter()

@@ -25,6 +25,11 @@ pub(super) enum NamingValueError {
     Beat(String),
     #[error("metadata format incorrect:{0}")]
     Metadata(String),
+    #[error(
+        "metadata format incorrect: nesting exceeds the limit of 1 level; a value cannot be an \
+         object or an array"
+    )]
+    NestedMetadata,
     #[error("metadata is too complex: {0}")]
     ComplexMetadata(#[from] ParseLimit),
     #[error("metadata exceeds the limit of {MAX_LIST_ITEMS} entries")]
@@ -123,8 +128,19 @@ pub(super) fn metadata(text: &str) -> Result<Metadata, NamingValueError> {
     // Ignore trailing commas, as Java's `String.split` does in Nacos.
     let parts = text.trim_end_matches(',').split(',');
     let params: Option<Vec<_>> = parts.map(pair).collect();
-    let params = params.ok_or_else(|| NamingValueError::Metadata(excerpt(text).into_owned()))?;
+    let params = params.ok_or_else(|| metadata_error(text))?;
     Ok(params.into_iter().collect())
+}
+
+/// Returns the reason why a text is not metadata in either form.
+fn metadata_error(text: &str) -> NamingValueError {
+    // Raw values are not subject to the parser's limit on nesting.
+    let fields: HashMap<String, &RawValue> = serde_json::from_str(text).unwrap_or_default();
+    if fields.values().any(|value| value.get().starts_with(['{', '['])) {
+        NamingValueError::NestedMetadata
+    } else {
+        NamingValueError::Metadata(excerpt(text).into_owned())
+    }
 }
 
 /// The instance fields in a heartbeat. Unknown fields are ignored.
@@ -211,7 +227,11 @@ mod tests {
         ] {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
         }
-        for text in ["a", "a=", "a=b=c", "{\"a\":{}}", "[1]", "{"] {
+        let deep = "{\"a\":".repeat(200) + "1" + &"}".repeat(200);
+        for text in ["{\"a\":{}}", "{\"a\": [1]}", deep.as_str()] {
+            assert_eq!(metadata(text).err(), Some(NamingValueError::NestedMetadata), "{text}");
+        }
+        for text in ["a", "a=", "a=b=c", "[1]", "{"] {
             assert_eq!(
                 read(text).unwrap_err().to_string(),
                 format!("metadata format incorrect:{text}")

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
+use quorate::codec::bounded_json::name_limit;
 use quorate::domain::ai::mcp::list::IgnoredDocument;
 use quorate::domain::config::masking::view::PLACEHOLDER;
 use serde::Deserialize;
@@ -93,8 +94,9 @@ pub(in crate::cli) fn read_json_object(
         !text.contains(PLACEHOLDER),
         "{label} contains {PLACEHOLDER}, which stands for a hidden secret: save it with --reveal"
     );
-    let value =
-        serde_json::from_str(&text).with_context(|| format!("{label} is not valid JSON"))?;
+    let value = serde_json::from_str(&text)
+        .map_err(name_limit)
+        .with_context(|| format!("{label} is not valid JSON"))?;
     let Value::Object(fields) = value else { bail!("{label} must contain a JSON object") };
     Ok(fields)
 }

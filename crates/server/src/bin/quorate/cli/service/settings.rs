@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{ArgGroup, Args};
+use quorate::codec::bounded_json::name_limit;
 use quorate::domain::service_records::checker::reset_omitted_fields;
 use quorate_core::naming::DEFAULT_CLUSTER;
 use serde::Deserialize;
@@ -69,6 +70,7 @@ pub(super) async fn update(
             "service {name} has no instance in cluster {cluster_name:?}: register one, or pass --cluster"
         );
         let mut fields: Map<String, Value> = serde_json::from_str(checker)
+            .map_err(name_limit)
             .context("invalid --health-checker: expected a JSON object")?;
         if fields.contains_key("type") {
             reset_omitted_fields(&mut fields);

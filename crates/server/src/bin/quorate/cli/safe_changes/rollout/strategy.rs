@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use quorate::codec::bounded_json::name_limit;
 use serde_json::Value;
 
 use super::args::RolloutFlags;
@@ -35,6 +36,7 @@ fn read_strategy(argument: &str) -> Result<Value> {
         return Ok(argument.into());
     };
     let strategy: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(name_limit)
         .with_context(|| format!("the strategy {argument} is not valid JSON"))?;
     // The server reads null as no strategy, and would publish to all clients at once.
     ensure!(!strategy.is_null(), "the strategy {argument} is null; expected an object with steps");

@@ -109,10 +109,11 @@ fn flood_of_readers_loses_no_read_time_or_first_reader() {
 fn eviction_time_covers_every_evicted_record() {
     let mut shard = UsageShard::new(ShardLimits { keys: 100, reader_bytes: 0 });
     shard.insert(&0, UsageRecord::default()).is_listened = true;
-    (1..1000).for_each(|key| shard.insert(&key, UsageRecord::default()).read_ms = key);
+    (1..1000).for_each(|key| shard.insert(&key, UsageRecord::default()).read_ms = u64::from(key));
     assert!(shard.records.len() <= 100 && shard.records.contains_key(&0));
     assert!(shard.evicted_ms < 950);
-    assert!((shard.evicted_ms + 1..1000).all(|key| shard.records.contains_key(&key)));
+    let first_kept = u32::try_from(shard.evicted_ms + 1).unwrap();
+    assert!((first_kept..1000).all(|key| shard.records.contains_key(&key)));
 }
 
 #[test]

@@ -75,7 +75,7 @@ pub(crate) struct ItemSignature {
 }
 
 /// The key of a config or service.
-pub(crate) trait ItemKey: Clone + Eq + Hash {
+pub(crate) trait UsageKey: Clone + Eq + Hash {
     fn namespace_and_name(&self) -> [&str; 2];
 
     fn signature(&self) -> ItemSignature {
@@ -84,13 +84,13 @@ pub(crate) trait ItemKey: Clone + Eq + Hash {
     }
 }
 
-impl ItemKey for GroupKey {
+impl UsageKey for GroupKey {
     fn namespace_and_name(&self) -> [&str; 2] {
         [self.namespace(), self.data_id()]
     }
 }
 
-impl ItemKey for ServiceKey {
+impl UsageKey for ServiceKey {
     fn namespace_and_name(&self) -> [&str; 2] {
         [self.namespace(), self.name()]
     }

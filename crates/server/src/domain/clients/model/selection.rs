@@ -22,7 +22,7 @@ use crate::codec::{glob, name_filter};
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::item::ItemName;
 use crate::domain::clients::signature::{
-    ChannelSignature, ItemKey, ItemSignature, MAX_PROBED_NAMES, NameBits, NameProbe, name_hash,
+    ChannelSignature, ItemSignature, MAX_PROBED_NAMES, NameBits, NameProbe, UsageKey, name_hash,
     namespace_hash,
 };
 use crate::domain::clients::usage::{HTTP_READER, ReadProtocol};
@@ -140,7 +140,12 @@ impl<'a> ClientSelector<'a> {
 
     /// Returns whether a usage record can have a selected read. It reads the key, which is not stored
     /// inline, only for the first record of a namespace that was not created.
-    fn may_have_record(&self, key: &impl ItemKey, item: ItemSignature, readers: &NameBits) -> bool {
+    fn may_have_record(
+        &self,
+        key: &impl UsageKey,
+        item: ItemSignature,
+        readers: &NameBits,
+    ) -> bool {
         if !self.is_by_namespace() {
             return self.probe.may_match(readers);
         }

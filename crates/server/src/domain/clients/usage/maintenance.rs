@@ -20,7 +20,7 @@ use super::attribution;
 use super::observation::{Observation, ObservationGap};
 use super::record::UsageRecord;
 use super::table::UsageTable;
-use crate::domain::clients::signature::{ItemKey, NameBits};
+use crate::domain::clients::signature::{NameBits, UsageKey};
 use crate::platform::blocking;
 use crate::platform::clock;
 
@@ -54,7 +54,7 @@ struct SavedUsage {
 /// of the whole table would double its memory.
 struct SavedTable<'a, K>(&'a UsageTable<K>, fn(&K) -> &str);
 
-impl<K: ItemKey> Serialize for SavedTable<'_, K> {
+impl<K: UsageKey> Serialize for SavedTable<'_, K> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(table, key_text) = self;
         serializer

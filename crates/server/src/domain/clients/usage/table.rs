@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::record::{ClientRead, ReadSource, ReadVersion, UsageRecord};
 use crate::codec::fast_hash::FastHash;
-use crate::domain::clients::signature::{ItemKey, ItemSignature, NameBits};
+use crate::domain::clients::signature::{ItemSignature, NameBits, UsageKey};
 
 const SHARDS: usize = 16;
 const EXISTING: ShardLimits = ShardLimits { keys: 12_500, reader_bytes: 1 << 20 };
@@ -61,7 +61,7 @@ struct UsageShard<K> {
     evicted_ms: u64,
 }
 
-impl<K: ItemKey> UsageShard<K> {
+impl<K: UsageKey> UsageShard<K> {
     fn new(limits: ShardLimits) -> Self {
         let (records, allowance) = Default::default();
         Self { limits, records, reader_bytes: 0, allowance, evicted_ms: 0 }
@@ -160,7 +160,7 @@ struct ShardPair<K> {
     missing: UsageShard<K>,
 }
 
-impl<K: ItemKey> ShardPair<K> {
+impl<K: UsageKey> ShardPair<K> {
     /// Returns the record of an existing item, with the reads from before its creation.
     fn promote(&mut self, key: &K) -> &mut UsageRecord {
         self.existing.insert(key, self.missing.remove(key).unwrap_or_default())
@@ -174,7 +174,7 @@ pub(crate) struct UsageTable<K> {
     shards: [Mutex<ShardPair<K>>; SHARDS],
 }
 
-impl<K: ItemKey> Default for UsageTable<K> {
+impl<K: UsageKey> Default for UsageTable<K> {
     fn default() -> Self {
         let pair =
             || ShardPair { existing: UsageShard::new(EXISTING), missing: UsageShard::new(MISSING) };
@@ -182,7 +182,7 @@ impl<K: ItemKey> Default for UsageTable<K> {
     }
 }
 
-impl<K: ItemKey> UsageTable<K> {
+impl<K: UsageKey> UsageTable<K> {
     #[expect(clippy::indexing_slicing, reason = "the index is a remainder of the length")]
     fn lock(&self, key: &K) -> MutexGuard<'_, ShardPair<K>> {
         let [byte, ..] = self.hasher.hash_one(key).to_le_bytes();

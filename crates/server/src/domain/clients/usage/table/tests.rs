@@ -7,7 +7,7 @@ use super::*;
 
 const START: u64 = 1_800_000_000_000;
 
-impl ItemKey for u32 {
+impl UsageKey for u32 {
     fn namespace_and_name(&self) -> [&str; 2] {
         [if *self < 3 { "small" } else { "large" }, "a"]
     }

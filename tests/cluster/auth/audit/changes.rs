@@ -42,7 +42,9 @@ async fn changes_of_a(auth: &AuthCluster) -> Vec<String> {
 
 #[tokio::test]
 async fn every_change_is_listed_once_after_trimming_and_restarts() {
-    let mut auth = AuthCluster::start(3).await;
+    // The test counts its writes, so none may fail or be retried.
+    let options = Options::default().stable_leader().long_write_deadline();
+    let mut auth = AuthCluster::start_with(3, options).await;
     auth.wait_applied().await;
     let token = auth.token("dev").to_owned();
     let path = config_path("dev", "a");

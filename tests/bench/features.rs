@@ -53,7 +53,6 @@ fn measure_size(
     report::timed_progress(&format!("{size}x: building the installation"));
     let mut installation = Installation::build(table, size, options)?;
     let meter = Meter::calibrate(&installation, u32::try_from(options.rounds)?)?;
-    report::timed_progress(&format!("{size}x: idle load of {:.3} cores", meter.idle.mean_cores()));
     let mut costs = Vec::new();
     for case in cases {
         let cost = meter.measure(&mut installation, case, &table.incomplete);

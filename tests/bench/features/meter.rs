@@ -1,8 +1,8 @@
 //! Measures the cost of one row.
 //!
-//! The nodes' background work comes in bursts that cost more than a short row. A burst only adds CPU
-//! time, so the meter takes the lower quartile of a row's runs, and subtracts the lower quartile of
-//! idle periods of the same length.
+//! The nodes' idle load costs more than a short row, comes in bursts, and drifts with the machine's
+//! speed. So each run is followed by an idle period of the same length. A burst only adds CPU time,
+//! so the cost is the difference between the lower quartiles of the two.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,8 +20,6 @@ use crate::sampler::AnonymousPeak;
 const TIME_PER_ROUND: Duration = Duration::from_millis(500);
 /// Time for followers and notifications to finish the work of a step.
 const SETTLE: Duration = Duration::from_millis(10);
-const IDLE_SAMPLES: usize = 1000;
-const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// Above this CPU time, clock ticks are precise enough. They also count threads that have exited.
 const PRECISE_BELOW: Duration = Duration::from_secs(1);
 
@@ -64,40 +62,12 @@ impl CpuReading {
     }
 }
 
-/// The CPU time and the elapsed time of consecutive idle periods, in seconds.
-pub(super) struct IdleLoad(Vec<(f64, f64)>);
-
-impl IdleLoad {
-    fn record(installation: &Installation) -> anyhow::Result<Self> {
-        let mut samples = Vec::new();
-        let mut previous = CpuReading::take(installation)?;
-        for _ in 0..IDLE_SAMPLES {
-            std::thread::sleep(IDLE_SAMPLE_INTERVAL);
-            let reading = CpuReading::take(installation)?;
-            samples.push(reading.since(&previous));
-            previous = reading;
-        }
-        Ok(Self(samples))
-    }
-
-    pub(super) fn mean_cores(&self) -> f64 {
-        cores(&self.0)
-    }
-
-    /// Returns the CPU time that the nodes use in a quiet period of this length, in seconds.
-    fn during(&self, seconds: f64) -> f64 {
-        let elapsed = self.0.iter().scan(0.0, |total, (_, elapsed)| {
-            *total += elapsed;
-            Some(*total)
-        });
-        let length = elapsed.take_while(|total| *total <= seconds).count().max(1);
-        lower_quartile(self.0.windows(length).map(cores)) * seconds
-    }
-}
-
-fn cores(samples: &[(f64, f64)]) -> f64 {
-    let cpu: f64 = samples.iter().map(|(cpu, _)| cpu).sum();
-    cpu / samples.iter().map(|(_, elapsed)| elapsed).sum::<f64>()
+/// One run of a row.
+struct MeteredRun {
+    /// Its `server_ms` still includes the idle load.
+    cost: Cost,
+    /// CPU time of all nodes in an idle period of the same length.
+    idle_ms: f64,
 }
 
 fn lower_quartile(values: impl Iterator<Item = f64>) -> f64 {
@@ -107,7 +77,6 @@ fn lower_quartile(values: impl Iterator<Item = f64>) -> f64 {
 }
 
 pub(super) struct Meter {
-    pub(super) idle: IdleLoad,
     /// The number of requests that counting them adds.
     own_requests: f64,
     rounds: u32,
@@ -115,10 +84,9 @@ pub(super) struct Meter {
 
 impl Meter {
     pub(super) fn calibrate(installation: &Installation, rounds: u32) -> anyhow::Result<Self> {
-        let idle = IdleLoad::record(installation)?;
         let requests = count_requests(installation)?;
         let own_requests = count_requests(installation)? - requests;
-        Ok(Self { idle, own_requests, rounds })
+        Ok(Self { own_requests, rounds })
     }
 
     /// Returns the lower quartiles of the CPU times, with the requests and the memory growth of the first run.
@@ -141,10 +109,12 @@ impl Meter {
                 break;
             }
         }
+        let total_ms = lower_quartile(runs.iter().map(|it| it.cost.server_ms));
+        let idle_ms = lower_quartile(runs.iter().map(|it| it.idle_ms));
         Ok(Cost {
-            server_ms: lower_quartile(runs.iter().map(|it| it.server_ms)),
-            cli_ms: lower_quartile(runs.iter().map(|it| it.cli_ms)),
-            ..*runs.first().context("no run")?
+            server_ms: (total_ms - idle_ms).max(0.0),
+            cli_ms: lower_quartile(runs.iter().map(|it| it.cost.cli_ms)),
+            ..runs.first().context("no run")?.cost
         })
     }
 
@@ -153,7 +123,7 @@ impl Meter {
         installation: &mut Installation,
         case: &Case<'_>,
         incomplete: &[String],
-    ) -> anyhow::Result<Cost> {
+    ) -> anyhow::Result<MeteredRun> {
         let pid = installation.cluster.first_pid().context("no node")?;
         let requests = count_requests(installation)?;
         let memory = process::memory(pid)?.anonymous_bytes;
@@ -162,7 +132,10 @@ impl Meter {
         let start = CpuReading::take(installation)?;
         let output = installation.run(&case.row.run, case.user, case.row.exit)?;
         std::thread::sleep(SETTLE);
-        let (cpu, elapsed) = CpuReading::take(installation)?.since(&start);
+        let end = CpuReading::take(installation)?;
+        let (cpu, elapsed) = end.since(&start);
+        std::thread::sleep(Duration::from_secs_f64(elapsed));
+        let (idle_cpu, idle_elapsed) = CpuReading::take(installation)?.since(&end);
         let growth_mib = mebibytes(peak.finish()?.saturating_sub(memory));
 
         let text = output.stdout + &output.stderr;
@@ -171,12 +144,13 @@ impl Meter {
         for mark in incomplete {
             ensure!(!text.contains(mark), "the result is incomplete: {mark}");
         }
-        Ok(Cost {
-            server_ms: (cpu - self.idle.during(elapsed)).max(0.0) * 1000.0,
+        let cost = Cost {
+            server_ms: cpu * 1000.0,
             cli_ms: output.cpu_seconds * 1000.0,
             requests: count_requests(installation)? - requests - self.own_requests,
             growth_mib,
-        })
+        };
+        Ok(MeteredRun { cost, idle_ms: idle_cpu / idle_elapsed * elapsed * 1000.0 })
     }
 }
 

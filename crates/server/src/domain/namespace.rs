@@ -49,7 +49,14 @@ fn counts(
         let configs = cancellation.until_canceled(configs);
         Some((id, configs.filter(|(key, _)| caller.can_list_masked(key)).count()))
     };
-    used(state).filter(|id| within.is_none_or(|it| it == id)).filter_map(count).collect()
+    used_within(state, within).into_iter().filter_map(count).collect()
+}
+
+/// Returns the namespaces that contain configs: all of them, or at most the one that `within` names.
+fn used_within(state: &State, within: Option<&str>) -> Vec<String> {
+    let Some(id) = within else { return used(state).collect() };
+    let is_used = NamespaceId::parse(id).is_ok_and(|id| state.configs_in(&id).next().is_some());
+    Vec::from_iter(is_used.then(|| id.to_owned()))
 }
 
 /// Returns whether the caller has a permission in the namespace or in `cluster/namespaces`.
@@ -60,14 +67,16 @@ fn is_visible(caller: &Caller, id: &str) -> bool {
             .any(|it| caller.can_in_area(Area::Namespaces, it))
 }
 
-/// Lists the namespaces visible to the caller: the public one, then the created ones by ID.
+/// Lists the namespaces visible to the caller: the public one, then the created ones by ID. `within`
+/// limits the list to one ID.
 pub(crate) fn list(
     node: &Node,
     caller: &Caller,
+    within: Option<&str>,
     cancellation: &Cancellation,
 ) -> Vec<ListedNamespace> {
     let state = node.store().snapshot();
-    let counts = counts(&state, caller, None, cancellation);
+    let counts = counts(&state, caller, within, cancellation);
     let count = |id: &str| counts.get(id).copied().unwrap_or_default();
     let public = ListedNamespace {
         id: PUBLIC_NAMESPACE.to_owned(),
@@ -75,28 +84,32 @@ pub(crate) fn list(
         description: "Default Namespace".to_owned(),
         configs: count(PUBLIC_NAMESPACE),
     };
-    let created = state.namespaces().map(|namespace| ListedNamespace {
+    let is_selected = |id: &str| within.is_none_or(|it| it == id);
+    let created = state.namespaces().filter(|namespace| is_selected(namespace.id.as_str()));
+    let created = created.map(|namespace| ListedNamespace {
         id: namespace.id.as_str().to_owned(),
         name: namespace.name.to_string(),
         description: namespace.description.to_string(),
         configs: count(namespace.id.as_str()),
     });
     let all = std::iter::once(public).chain(created);
-    all.filter(|listed| is_visible(caller, &listed.id)).collect()
+    all.filter(|listed| is_selected(&listed.id) && is_visible(caller, &listed.id)).collect()
 }
 
 /// Returns the IDs and names of the visible namespaces that were created or contain configs,
-/// starting with the public one.
-pub(crate) fn names(node: &Node, caller: &Caller) -> Vec<(String, String)> {
+/// starting with the public one. `within` limits the list to one ID.
+pub(crate) fn names(node: &Node, caller: &Caller, within: Option<&str>) -> Vec<(String, String)> {
     let state = node.store().snapshot();
-    let mut all: BTreeMap<String, String> = used(&state).map(|id| (id.clone(), id)).collect();
-    for namespace in state.namespaces() {
+    let is_selected = |id: &str| within.is_none_or(|it| it == id);
+    let used = used_within(&state, within).into_iter();
+    let mut all: BTreeMap<String, String> = used.map(|id| (id.clone(), id)).collect();
+    for namespace in state.namespaces().filter(|it| is_selected(it.id.as_str())) {
         all.insert(namespace.id.as_str().to_owned(), namespace.name.to_string());
     }
     all.remove(PUBLIC_NAMESPACE);
     let public = (PUBLIC_NAMESPACE.to_owned(), PUBLIC_NAMESPACE.to_owned());
     let all = std::iter::once(public).chain(all);
-    all.filter(|(id, _)| is_visible(caller, id)).collect()
+    all.filter(|(id, _)| is_selected(id) && is_visible(caller, id)).collect()
 }
 
 /// Returns the namespaces that contain configs. After finding a config, it skips the rest of that

@@ -385,6 +385,7 @@ pub(crate) struct AccessRecords {
 #[derive(Debug)]
 pub(crate) enum AccessSelection {
     All,
+    None,
     /// A user, and the user's tokens.
     User(String),
     Role(String),
@@ -402,6 +403,7 @@ pub(crate) fn list(node: &Node, selection: &AccessSelection) -> AccessRecords {
             found.roles = with_names(records::all(&state, Table::Role));
             found.tokens = with_names(records::all(&state, Table::Token));
         }
+        AccessSelection::None => {}
         AccessSelection::User(name) => {
             found.users.extend(read_named::<User>(&state, &user_key(name)));
             found.tokens = with_names(records::tokens_of(&state, name));

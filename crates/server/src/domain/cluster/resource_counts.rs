@@ -64,8 +64,8 @@ pub(crate) fn count(
         }
         *services_in.entry(key.namespace().to_owned()).or_default() += 1;
     }
-    let mut names: BTreeMap<String, String> = namespace::names(node, caller).into_iter().collect();
-    names.retain(|id, _| within.is_none_or(|it| it == id));
+    let mut names: BTreeMap<String, String> =
+        namespace::names(node, caller, within).into_iter().collect();
     for id in services_in.keys() {
         names.entry(id.clone()).or_insert_with(|| id.clone());
     }

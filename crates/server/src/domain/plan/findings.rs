@@ -134,7 +134,7 @@ impl<'a> Inspector<'a> {
 
     fn names(&mut self) -> &BTreeMap<String, String> {
         let Self { node, caller, names, .. } = self;
-        names.get_or_insert_with(|| namespace::names(node, caller).into_iter().collect())
+        names.get_or_insert_with(|| namespace::names(node, caller, None).into_iter().collect())
     }
 
     fn check_namespace(&mut self, key: &'a GroupKey) -> Option<Finding> {

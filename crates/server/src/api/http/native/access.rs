@@ -60,6 +60,7 @@ pub(crate) async fn list(request: NativeRequest) -> NativeResult<Json<AccessList
     let with_uses = parameters.0.is("uses", "true");
     let names = (parameters.text("user")?, parameters.text("role")?, parameters.text("token")?);
     let selection = match names {
+        (None, None, None) if parameters.0.is("issuers", "true") => AccessSelection::None,
         (None, None, None) => AccessSelection::All,
         (Some(name), None, None) => AccessSelection::User(name.into_owned()),
         (None, Some(name), None) => AccessSelection::Role(name.into_owned()),
@@ -427,6 +428,7 @@ pub(crate) mod docs {
         ))
         .param(Param::text("role", "Instead of user: list only this role"))
         .param(Param::text("token", "Instead of user: list only the token with this ID"))
+        .param(Param::flag("issuers", "Instead of user: list only the identity providers"))
         .response(200, "The access control records, without secrets")
     }
 

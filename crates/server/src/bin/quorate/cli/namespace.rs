@@ -149,8 +149,13 @@ pub(super) async fn all(ctx: &CommandContext) -> Result<Vec<Received<NamespaceRo
 
 /// Returns the namespace with this ID, or an error that suggests the ID for a display name.
 async fn existing(ctx: &CommandContext, id: &str) -> Result<Received<NamespaceRow>> {
-    if let Some(found) = all(ctx).await?.into_iter().find(|it| it.id == id.trim()) {
-        return Ok(found);
+    // The route reads a blank ID as `public`, and rejects an invalid one, such as a display name.
+    if !id.trim().is_empty() && namespace_check::is_valid(id.trim()) {
+        let response =
+            ctx.server.get(&format!("{PATH}?namespaceId={}", encoded(id.trim()))).await?;
+        if response.status != 404 {
+            return Ok(parse_response::<DataEnvelope<_>>(&response)?.data);
+        }
     }
     let advice = namespace_check::suggestion(ctx, id).await;
     let advice = advice.as_deref().unwrap_or("Check the ID with `quorate namespace list`.");

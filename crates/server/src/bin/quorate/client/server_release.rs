@@ -34,6 +34,7 @@ const CURRENT_MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/co
 /// The operations and query parameters that [`OLDEST_SUPPORTED_RELEASE`] lacks. A unit test keeps the
 /// list complete. Fields of a body need no entry, because a server rejects those that it does not know.
 const ADDITIONS: &[ApiFeature] = &[
+    ApiFeature::parameter("GET", "/quorate/v1/access", "token"),
     ApiFeature::operation("GET", "/quorate/v1/applied"),
     ApiFeature::operation("POST", "/quorate/v1/applied"),
     ApiFeature::parameter("POST", "/quorate/v1/changes", "plan"),
@@ -358,7 +359,7 @@ mod tests {
         parameter("/quorate/v1/counts", "namespace"),
         parameter("/quorate/v1/access", "user"),
         parameter("/quorate/v1/access", "role"),
-        parameter("/quorate/v1/access", "token"),
+        parameter("/quorate/v1/access", "issuers"),
     ];
 
     const fn parameter<'a>(route: &'a str, name: &'a str) -> ApiFeature<'a> {

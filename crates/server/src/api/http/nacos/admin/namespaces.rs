@@ -17,17 +17,20 @@ use crate::domain::operation::error::OperationError;
 /// Maximum length of a namespace ID in characters, as in Nacos's namespace API.
 const MAX_ID_CHARS: usize = 128;
 
-/// Lists the namespaces. Counting their configs requires a scan.
-async fn listed(request: &AdminRequest) -> Result<Vec<ListedNamespace>, ApiError> {
+/// Lists all namespaces, or the one that `within` names. Counting their configs requires a scan.
+async fn listed(
+    request: &AdminRequest,
+    within: Option<String>,
+) -> Result<Vec<ListedNamespace>, ApiError> {
     let caller = request.client.caller.clone();
     let listed = scan(&request.app, move |app, cancellation| {
-        Ok(namespace::list(&app.node, &caller, cancellation))
+        Ok(namespace::list(&app.node, &caller, within.as_deref(), cancellation))
     });
     listed.await
 }
 
 pub(super) async fn list(request: &AdminRequest) -> Result<Response, ApiError> {
-    let all: Vec<_> = listed(request).await?.iter().map(responses::namespace).collect();
+    let all: Vec<_> = listed(request, None).await?.iter().map(responses::namespace).collect();
     Ok(if request.version == ApiVersion::V1 { rest(200, None, all) } else { success(all) })
 }
 
@@ -43,8 +46,7 @@ pub(super) async fn get(request: &AdminRequest) -> Result<Response, ApiError> {
         drop(params);
         return if is_existence_check { exists(request) } else { list(request).await };
     };
-    let found = listed(request).await?.into_iter().find(|listed| listed.id == requested);
-    let Some(found) = found else {
+    let Some(found) = listed(request, Some(requested.clone())).await?.pop() else {
         let text = format!("namespaceId [ {requested} ] not exist");
         return Err(ApiError::Status(StatusCode::NOT_FOUND, ResultCode::NO_NAMESPACE, text));
     };

@@ -63,7 +63,7 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<CallerInfo
         (id, Value::from(actions))
     };
     let namespaces: Map<String, Value> =
-        namespace::names(&app.node, principal).into_iter().map(namespace_entry).collect();
+        namespace::names(&app.node, principal, None).into_iter().map(namespace_entry).collect();
     let on_kind = |id: &str, kind| {
         action_letters(actions_for(principal, kind), |action| {
             principal.can_on_kind(id, kind, action)

@@ -39,12 +39,13 @@ async fn fetch(
     name: Option<&str>,
 ) -> Result<Received<ReceivedAccess>> {
     let query = match (kind, name) {
-        // This requests the time of each token's last use. Release 0.8.0 ignores it beside another
-        // parameter.
-        (AccessListing::Tokens, _) => "?uses=true".to_owned(),
+        // `uses` requests the time of each token's last use.
+        (AccessListing::Tokens, None) => "?uses=true".to_owned(),
+        (AccessListing::Tokens, Some(id)) => format!("?uses=true&token={}", encoded(id)),
         (AccessListing::Users, Some(name)) => format!("?user={}", encoded(name)),
         (AccessListing::Roles, Some(name)) => format!("?role={}", encoded(name)),
-        (AccessListing::Issuers | AccessListing::Status, _) | (_, None) => String::new(),
+        (AccessListing::Issuers, Some(_)) => "?issuers=true".to_owned(),
+        (AccessListing::Status, _) | (_, None) => String::new(),
     };
     ctx.server.get_json(&format!("{PATH}{query}")).await
 }

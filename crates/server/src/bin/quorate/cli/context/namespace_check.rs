@@ -28,7 +28,7 @@ pub(in crate::cli) async fn scope<T>(ctx: &CommandContext, command: impl Future<
     SEEN_NAMESPACES.scope(RefCell::default(), checked).await
 }
 
-fn is_valid(id: &str) -> bool {
+pub(in crate::cli) fn is_valid(id: &str) -> bool {
     params::NAMESPACE.check(id).is_ok()
 }
 

@@ -8,7 +8,7 @@
 //! - [`flat`] lists a tree's scalars, [`outline`] its positions, and [`keys`] the values that apply
 //!   in each of its [`profiles`].
 //! - [`merge`] copies keys between texts with [`edit`], and verifies the result. [`lookup`] reads
-//!   and sets one key. [`padding`] changes the text but no value.
+//!   and sets one key. [`padding`] changes the text but no value. [`three_way`] merges two edits.
 //! - [`key_name`] is the only parser and matcher of a key's name, with the spellings that
 //!   [`key_path`] defines. [`locate`] finds a key in a text, and [`replace`] changes a value.
 
@@ -37,6 +37,7 @@ pub(crate) mod replace;
 #[cfg(test)]
 mod tests;
 pub(crate) mod text;
+pub(crate) mod three_way;
 pub(crate) mod toml;
 pub(crate) mod tree;
 mod value;

@@ -52,6 +52,9 @@ impl NativeRead {
         let body = match (self.method.as_str(), self.path.as_str()) {
             ("GET", _) => return String::new(),
             (_, "/configs/check") => json!({"type": "text", "content": "a"}),
+            (_, "/configs/merge") => json!({
+                "dataId": "a", "type": "text", "base": "", "mine": "", "theirs": "", "byLine": "",
+            }),
             (_, "/configs/promotion") => json!({"source": config, "target": config}),
             (_, "/configs/diffs") => json!({"pairs": [{"from": config, "to": config}]}),
             (_, "/configs/read" | "/configs/readers" | "/changes/reach") => {

@@ -5,7 +5,7 @@
 //! - [`applied`]: the records of `quorate apply`.
 //! - [`listeners`]: the clients that listen to a config.
 //! - [`gray`], [`gray_changes`]: gray releases.
-//! - [`validate`], [`promotion`]: checks and plans that precede a publish.
+//! - [`validate`], [`merge`], [`promotion`]: checks and plans that precede a publish.
 
 pub(crate) mod applied;
 pub(crate) mod batch_read;
@@ -14,6 +14,7 @@ pub(crate) mod gray_changes;
 pub(crate) mod history;
 pub(crate) mod listeners;
 pub(crate) mod masked;
+pub(crate) mod merge;
 pub(crate) mod promotion;
 pub(crate) mod replacement;
 pub(crate) mod search;

@@ -15,7 +15,7 @@ use crate::api::http::native::cluster::{
     self, backup, encryption, health, operator, scheduled_backups, upgrade,
 };
 use crate::api::http::native::configs::{
-    self, applied, batch_read, gray, gray_changes, history, listeners, masked, promotion,
+    self, applied, batch_read, gray, gray_changes, history, listeners, masked, merge, promotion,
     replacement, search, validate,
 };
 use crate::api::http::native::events::{self, integrations, watch};
@@ -74,6 +74,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/configs/diff" Native call!(masked::diff, QUERY), MASKED_READ;
     POST Root "/quorate/v1/configs/diffs" Native call!(batch_read::diffs, QUERY), MASKED_READ;
     GET Root "/quorate/v1/configs/masking" Native call!(masked::rules, QUERY), MASKED_READ;
+    POST Root "/quorate/v1/configs/merge" Native call!(merge::merge_edits, SYNCED_COMMAND), AUTHENTICATED;
     GET Root "/quorate/v1/configs/pairs" Native call!(promotion::pairs, QUERY), MASKED_LIST;
     POST Root "/quorate/v1/configs/promotion" Native call!(promotion::plan, QUERY), READ;
     POST Root "/quorate/v1/configs/read" Native call!(batch_read::read, QUERY), READ;

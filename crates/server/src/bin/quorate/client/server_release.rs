@@ -52,6 +52,7 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("POST", "/quorate/v1/freezes/end"),
     CURRENT_MARKER,
     ApiFeature::operation("POST", "/quorate/v1/configs/diffs"),
+    ApiFeature::operation("POST", "/quorate/v1/configs/merge"),
     ApiFeature::operation("POST", "/quorate/v1/import"),
     ApiFeature::operation("POST", "/quorate/v1/import/plan"),
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),

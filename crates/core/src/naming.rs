@@ -10,7 +10,7 @@ pub mod instance;
 pub mod key;
 pub mod registry;
 
-pub use self::change::{ChangeCause, ChangeEffect};
+pub use self::change::{ChangeCause, ChangeEffect, InstanceDiff};
 pub use self::instance::{Instance, InstanceAddress, InstanceId, Metadata};
 pub use self::key::{ClientId, DEFAULT_CLUSTER, ServiceKey};
 pub use self::registry::Registry;

@@ -317,3 +317,17 @@ async fn override_of_a_nacos_route_stays_although_it_changes_nothing() {
     it.register("&weight=0").await;
     assert_eq!(it.served().await["weight"], 1.0);
 }
+
+#[tokio::test]
+async fn timeline_has_both_weights_of_a_change() {
+    let it = EditedService::start().await;
+    it.register("&weight=2").await;
+    for fields in [json!({"weight": 5}), json!({"metadata": {"zone": "b"}})] {
+        it.edit_instance(fields).await;
+    }
+    let list = it.get("events").await;
+    let events = list["events"].as_array().unwrap().iter().rev();
+    let updates = events.filter(|event| event["type"] == "updated");
+    let weights: Value = updates.map(|it| json!([it["previousWeight"], it["weight"]])).collect();
+    assert_eq!(weights, json!([[1.0, 2.0], [2.0, 5.0], [null, null]]));
+}

@@ -27,19 +27,51 @@ pub enum ChangeEffect {
     Updated,
 }
 
-impl ChangeEffect {
-    /// Returns the most significant difference between two states of an instance, if there is one.
+/// The weights of an instance before and after a change.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct WeightChange {
+    /// The previous weight.
+    pub before: f64,
+    /// The new weight.
+    pub after: f64,
+}
+
+/// The difference that a change made to an instance.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct InstanceDiff {
+    /// The most significant effect.
+    pub effect: ChangeEffect,
+    /// The weights, if they differ.
+    pub weight: Option<WeightChange>,
+}
+
+impl InstanceDiff {
+    /// Describes a change with the weights before and after it, which may be equal.
+    #[must_use]
+    pub fn new(effect: ChangeEffect, before: f64, after: f64) -> Self {
+        Self { effect, weight: (before != after).then_some(WeightChange { before, after }) }
+    }
+
+    /// Returns the difference between two states of an instance, if there is one.
     #[must_use]
     pub fn between(before: Option<&Instance>, after: &Instance) -> Option<Self> {
-        let Some(before) = before else { return Some(Self::Registered) };
-        if before.healthy != after.healthy {
-            Some(if after.healthy { Self::Healthy } else { Self::Unhealthy })
+        let Some(before) = before else { return Some(Self::from(ChangeEffect::Registered)) };
+        let effect = if before.healthy != after.healthy {
+            if after.healthy { ChangeEffect::Healthy } else { ChangeEffect::Unhealthy }
         } else if before.enabled != after.enabled {
-            Some(if after.enabled { Self::Enabled } else { Self::Disabled })
+            if after.enabled { ChangeEffect::Enabled } else { ChangeEffect::Disabled }
+        } else if before.weight != after.weight || before.metadata != after.metadata {
+            ChangeEffect::Updated
         } else {
-            let is_updated = before.weight != after.weight || before.metadata != after.metadata;
-            is_updated.then_some(Self::Updated)
-        }
+            return None;
+        };
+        Some(Self::new(effect, before.weight, after.weight))
+    }
+}
+
+impl From<ChangeEffect> for InstanceDiff {
+    fn from(effect: ChangeEffect) -> Self {
+        Self { effect, weight: None }
     }
 }
 
@@ -89,7 +121,7 @@ impl fmt::Display for ChangeCause {
 }
 
 /// One change of one instance.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct JournalEntry {
     /// The Unix time in milliseconds.
     pub time_ms: u64,
@@ -99,6 +131,8 @@ pub struct JournalEntry {
     pub client: Option<ClientId>,
     /// The effect on the instance.
     pub effect: ChangeEffect,
+    /// The weights, if the change set another one.
+    pub weight: Option<WeightChange>,
     /// The cause.
     pub cause: ChangeCause,
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use super::{RecordData, Registration, Registry, RegistryState};
-use crate::naming::change::{ChangeCause, ChangeEffect, JournalEntry};
+use crate::naming::change::{ChangeCause, ChangeEffect, InstanceDiff, JournalEntry};
 use crate::naming::instance::{Instance, InstanceAddress};
 use crate::naming::key::{ClientId, ServiceKey};
 
@@ -146,13 +146,14 @@ impl RegistryState {
         service: &ServiceKey,
         client: Option<&ClientId>,
         address: InstanceAddress,
-        effect: ChangeEffect,
+        diff: impl Into<InstanceDiff>,
         cause: ChangeCause,
     ) {
         if self.journal.admits(service, cause) {
             let time_ms = self.wall_ms.read();
             let client = client.cloned();
-            let entry = JournalEntry { time_ms, address, client, effect, cause };
+            let InstanceDiff { effect, weight } = diff.into();
+            let entry = JournalEntry { time_ms, address, client, effect, weight, cause };
             let counts = self.journal.count_for(cause);
             counts.total += 1;
             *counts.by_namespace.entry(service.namespace().into()).or_default() += 1;
@@ -205,16 +206,16 @@ impl RegistryState {
                 }
             }
         }
-        let removed = removed
-            .into_values()
-            .map(|it| (it.instance_address(), ChangeEffect::Removed, removal_cause));
+        let removal = InstanceDiff::from(ChangeEffect::Removed);
+        let removed =
+            removed.into_values().map(|it| (it.instance_address(), removal, removal_cause));
         let changed = changed.into_values().filter_map(|(before, after)| {
-            ChangeEffect::between(before, after).map(|it| (after.instance_address(), it, cause))
+            InstanceDiff::between(before, after).map(|it| (after.instance_address(), it, cause))
         });
         let changes: Vec<_> = removed.chain(changed).collect();
         self.journal.visited += visited;
-        for (address, effect, cause) in changes {
-            self.journal_change(service, Some(client), address, effect, cause);
+        for (address, diff, cause) in changes {
+            self.journal_change(service, Some(client), address, diff, cause);
         }
     }
 
@@ -247,11 +248,11 @@ impl Registry {
         &self,
         service: &ServiceKey,
         address: InstanceAddress,
-        effect: ChangeEffect,
+        diff: impl Into<InstanceDiff>,
         cause: ChangeCause,
     ) {
         let mut state = self.state.write();
-        state.journal_change(service, None, address, effect, cause);
+        state.journal_change(service, None, address, diff, cause);
         state.suspect(service, Suspicion::Changed);
     }
 

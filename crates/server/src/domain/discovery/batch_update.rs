@@ -113,7 +113,7 @@ pub(crate) async fn change(
             let edit =
                 draining::edit_override(state, kv_key, &initial, own, change.enabled, apply)?;
             let is_redundant = registered.iter().all(|it| edit.after.is_redundant_for(it));
-            let (edit, effect) = if is_redundant { edit.clear() } else { edit.store() };
+            let (edit, effect) = if is_redundant { edit.clear(first) } else { edit.store() };
             writes.extend(edit);
             effects.extend(effect.map(|effect| (address.clone(), effect)));
         }

@@ -8,7 +8,9 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
-use quorate_core::naming::{ChangeEffect, ClientId, Instance, InstanceAddress, ServiceKey};
+use quorate_core::naming::{
+    ChangeEffect, ClientId, Instance, InstanceAddress, InstanceDiff, ServiceKey,
+};
 use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -50,21 +52,28 @@ pub(super) struct OverrideEdit {
     /// The deletion of the hold, if the change ends it.
     writes: Vec<KvOp>,
     effect: Option<ChangeEffect>,
+    previous_weight: f64,
 }
 
 impl OverrideEdit {
+    fn diff(&self, weight: f64) -> Option<InstanceDiff> {
+        self.effect.map(|effect| InstanceDiff::new(effect, self.previous_weight, weight))
+    }
+
     /// Returns the writes that store the override, and their effect.
-    pub(super) fn store(mut self) -> (Vec<KvOp>, Option<ChangeEffect>) {
+    pub(super) fn store(mut self) -> (Vec<KvOp>, Option<InstanceDiff>) {
+        let diff = self.diff(self.after.weight);
         self.writes.push(kv::put(self.kv_key, &self.after, self.revision));
-        (self.writes, self.effect)
+        (self.writes, diff)
     }
 
     /// Returns the writes that leave the instance without an override, and their effect.
-    pub(super) fn clear(mut self) -> (Vec<KvOp>, Option<ChangeEffect>) {
+    pub(super) fn clear(mut self, registered: &Instance) -> (Vec<KvOp>, Option<InstanceDiff>) {
+        let diff = self.diff(registered.weight);
         // The precondition also detects an override that this node has not applied yet.
         let precondition = self.revision.map_or(Precondition::Absent, Precondition::Written);
         self.writes.push(delete(self.kv_key, precondition));
-        (self.writes, self.effect)
+        (self.writes, diff)
     }
 }
 
@@ -100,7 +109,7 @@ pub(super) fn edit_override(
         (false, Some(true)) => Some(ChangeEffect::Enabled),
         _ => (before != after).then_some(ChangeEffect::Updated),
     };
-    Ok(OverrideEdit { after, kv_key, revision: at, writes, effect })
+    Ok(OverrideEdit { after, kv_key, revision: at, writes, effect, previous_weight: before.weight })
 }
 
 /// Prepares for a registration, which has no `client` if it is persistent. An override yields from

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, SEPARATOR, Table};
 use quorate_core::naming::registry::liveness::HeartbeatResult;
 use quorate_core::naming::{
-    ChangeCause, ChangeEffect, ClientId, Instance, InstanceAddress, ServiceKey,
+    ChangeCause, ChangeEffect, ClientId, Instance, InstanceAddress, InstanceDiff, ServiceKey,
 };
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
@@ -307,8 +307,8 @@ pub(crate) async fn register_persistent(
     let before = node.store().with_state(|state| service_records::instance(state, &kv_key));
     let write = KvOp { precondition: Precondition::Any, ..kv::put(kv_key, instance, None) };
     write_kv(node, key, vec![write], deadline).await?;
-    if let Some(effect) = ChangeEffect::between(before.as_ref().map(|it| &it.value), instance) {
-        node.naming().record_change(key, instance.instance_address(), effect, cause);
+    if let Some(diff) = InstanceDiff::between(before.as_ref().map(|it| &it.value), instance) {
+        node.naming().record_change(key, instance.instance_address(), diff, cause);
     }
     Ok(())
 }
@@ -437,8 +437,8 @@ pub(crate) async fn update_override(
         draining::edit_override(state, kv_key.clone(), initial, is_self_enabled, enabled, change)
             .map(draining::OverrideEdit::store)
     });
-    if let (Some(effect), _) = changed.await? {
-        node.naming().record_change(key, address, effect, ChangeCause::Operator);
+    if let (Some(diff), _) = changed.await? {
+        node.naming().record_change(key, address, diff, ChangeCause::Operator);
     }
     Ok(())
 }

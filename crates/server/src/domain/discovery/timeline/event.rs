@@ -29,7 +29,7 @@ pub enum ServiceEventKind {
 }
 
 /// One row of a timeline.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServiceEvent {
@@ -52,6 +52,12 @@ pub struct ServiceEvent {
     /// The operator who made the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+    /// The new weight, if the change set another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weight: Option<f64>,
+    /// The weight that the new one replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_weight: Option<f64>,
     /// The received change, if starts fail on it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<Box<SuspectChange>>,
@@ -92,6 +98,8 @@ impl ServiceEvent {
             client: None,
             cause: None,
             user: None,
+            weight: None,
+            previous_weight: None,
             change: None,
             check: None,
             config: None,
@@ -120,13 +128,17 @@ impl ServiceEvent {
 }
 
 impl From<JournalEntry> for ServiceEvent {
-    fn from(JournalEntry { time_ms, address, client, effect, cause }: JournalEntry) -> Self {
+    fn from(
+        JournalEntry { time_ms, address, client, effect, weight, cause }: JournalEntry,
+    ) -> Self {
         Self {
             ip: Some(address.ip.into()),
             port: Some(address.port),
             cluster: Some(address.cluster.into()),
             client: client.map(|client| client.as_str().to_owned()),
             cause: Some(cause),
+            weight: weight.map(|it| it.after),
+            previous_weight: weight.map(|it| it.before),
             is_replaced: cause == ChangeCause::Replaced,
             ..Self::new(ServiceEventKind::Instance(effect), time_ms)
         }
@@ -144,7 +156,7 @@ mod tests {
         let address = InstanceAddress { ip: "10.0.0.1".into(), port: 80, cluster: "c".into() };
         let effect = ChangeEffect::Removed;
         let cause = ChangeCause::Replaced;
-        let entry = JournalEntry { time_ms: 1, address, client: None, effect, cause };
+        let entry = JournalEntry { time_ms: 1, address, client: None, effect, weight: None, cause };
         let event = serde_json::json!(ServiceEvent::from(entry));
         assert!(event["cause"] == "deregistered" && event["isReplaced"] == true, "{event}");
     }

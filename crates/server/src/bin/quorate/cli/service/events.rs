@@ -73,6 +73,7 @@ fn cells(event: &ServiceEvent) -> Vec<String> {
             _ => cause.to_string(),
         }),
         event.user.clone(),
+        event.previous_weight.zip(event.weight).map(|(from, to)| format!("weight {from} to {to}")),
         event.check.as_ref().map(ToString::to_string),
         event.config.as_ref().map(|it| {
             let version =

@@ -283,6 +283,7 @@ async fn going_online_keeps_only_a_weight_that_an_operator_chose() {
 async fn each_field_of_an_instance_changes_alone() {
     let it = EditedService::start().await;
     let mut expected = it.instance().await;
+    expected["registered"] = json!({"weight": 1.0, "isEnabled": true, "metadata": {"zone": "a"}});
     for (fields, pointer, value, overrides) in [
         (json!({"weight": 5, "metadata": {"zone": "a"}}), "/weight", json!(5.0), "weight"),
         (json!({"isEnabled": false}), "/isEnabled", json!(false), "enabled weight"),
@@ -330,4 +331,19 @@ async fn timeline_has_both_weights_of_a_change() {
     let updates = events.filter(|event| event["type"] == "updated");
     let weights: Value = updates.map(|it| json!([it["previousWeight"], it["weight"]])).collect();
     assert_eq!(weights, json!([[1.0, 2.0], [2.0, 5.0], [null, null]]));
+}
+
+#[tokio::test]
+async fn clearing_overrides_restores_the_current_registration() {
+    let it = EditedService::start().await;
+    let mut expected = it.instance().await;
+    it.edit_instance(json!({"weight": 5, "isEnabled": false, "metadata": {"zone": "b"}})).await;
+    it.register("&weight=3").await;
+    let instances = json!([{"ip": "127.0.0.1", "port": 1}]);
+    let combined = json!({"instances": instances, "clearOverrides": true, "weight": 2});
+    assert_eq!(it.post("dev", "instances", &combined).await.0, 400);
+    assert_eq!(it.instance().await["registered"]["weight"], 3.0);
+    it.edit_instance(json!({"clearOverrides": true})).await;
+    expected["weight"] = json!(3.0);
+    assert_eq!(it.instance().await, expected);
 }

@@ -180,6 +180,13 @@ impl InstanceOverride {
         self.enabled && (is_self_enabled || !self.yields)
     }
 
+    /// Replaces the values that an instance registered.
+    pub(crate) fn apply_to(&self, instance: &mut Instance) {
+        instance.enabled = self.enables(instance.enabled);
+        instance.weight = self.weight;
+        instance.metadata = instance.metadata.with(&self.metadata);
+    }
+
     /// Returns whether the override has no operator's change to a registration, and yields to the next
     /// one's enabled state.
     pub(crate) fn is_redundant_for(&self, registered: &Instance) -> bool {
@@ -408,9 +415,7 @@ pub(crate) fn snapshot_in(
         for it in &mut all {
             let kv_key = override_key(key, &it.ip, it.port, it.cluster());
             if let Some(Versioned { value, .. }) = instance_override(state, &kv_key) {
-                it.enabled = value.enables(it.enabled);
-                it.weight = value.weight;
-                it.metadata = it.metadata.with(&value.metadata);
+                value.apply_to(it);
             }
             it.enabled &= state.kv_entry(&hold_key(&kv_key)).is_none();
         }

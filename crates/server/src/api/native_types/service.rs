@@ -1,6 +1,8 @@
 //! The responses of `/quorate/v1/services`.
 
-use quorate_core::naming::ServiceKey;
+use std::collections::BTreeMap;
+
+use quorate_core::naming::{Instance, ServiceKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -94,7 +96,7 @@ pub struct InstanceRow {
     pub is_healthy: bool,
     pub is_enabled: bool,
     pub is_ephemeral: bool,
-    #[cfg_attr(test, schemars(with = "std::collections::BTreeMap<String, String>"))]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     pub metadata: Map<String, Value>,
     /// Why the instance is unhealthy. Null for a healthy instance.
     pub unhealthy: Option<UnhealthyCause>,
@@ -107,6 +109,30 @@ pub struct InstanceRow {
     /// The fields that an operator's override determines: enabled, weight and metadata.KEY.
     /// Includes deleted during the minute for which an instance stays disabled after its deletion.
     pub overrides: Vec<String>,
+    /// The values that the instance registered. Absent if it has no overrides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registered: Option<RegisteredValues>,
+}
+
+/// The fields of a registration that an operator can override.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct RegisteredValues {
+    weight: f64,
+    is_enabled: bool,
+    metadata: BTreeMap<String, String>,
+}
+
+impl From<&Instance> for RegisteredValues {
+    fn from(instance: &Instance) -> Self {
+        let entries = instance.metadata.iter();
+        Self {
+            weight: instance.weight,
+            is_enabled: instance.enabled,
+            metadata: entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        }
+    }
 }
 
 /// The response of `POST /quorate/v1/services/instances`.

@@ -25,10 +25,13 @@ pub(crate) struct InstanceUpdate {
     pub(crate) put: Metadata,
     /// The keys to remove from the override's metadata. The values are ignored.
     pub(crate) removed: Metadata,
+    /// Whether to remove the whole override. The other fields must then be empty.
+    pub(crate) clears: bool,
 }
 
 impl InstanceUpdate {
-    fn is_empty(&self) -> bool {
+    /// Returns whether the update sets or removes no single field.
+    pub(crate) fn is_empty(&self) -> bool {
         self.weight.is_none()
             && self.enabled.is_none()
             && self.put.is_empty()
@@ -94,10 +97,16 @@ pub(crate) async fn change(
         for address in addresses {
             let registered = all.get(address).map(Vec::as_slice).unwrap_or_default();
             let first = registered.first().ok_or_else(|| not_found(key, address))?;
+            let kv_key = draining::override_key(key, first);
+            if change.clears {
+                let (edit, effect) = draining::remove_override(state, kv_key, first);
+                writes.extend(edit);
+                effects.extend(effect.map(|effect| (address.clone(), effect)));
+                continue;
+            }
             if change.is_empty() {
                 continue;
             }
-            let kv_key = draining::override_key(key, first);
             // A new override leaves the enabled state to the application.
             let initial = InstanceOverride {
                 weight: first.weight,
@@ -146,6 +155,7 @@ mod tests {
             enabled: None,
             put: metadata(&[("a", "3")]),
             removed: metadata(&[("b", "")]),
+            clears: false,
         };
         let after = InstanceOverride { weight: 0.5, metadata: metadata(&[("a", "3")]), ..before };
         assert_eq!(change.apply_to(&before, &[]), after);

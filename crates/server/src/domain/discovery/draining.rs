@@ -5,7 +5,7 @@
 //!   the next heartbeat registers it again. [`super::metadata_gc`] ends the hold after a minute.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition};
 use quorate_core::naming::{
@@ -112,6 +112,22 @@ pub(super) fn edit_override(
     Ok(OverrideEdit { after, kv_key, revision: at, writes, effect, previous_weight: before.weight })
 }
 
+/// Returns the writes that remove an instance's override and its hold, and their effect.
+pub(super) fn remove_override(
+    state: &State,
+    kv_key: KvKey,
+    registered: &Instance,
+) -> (Vec<KvOp>, Option<InstanceDiff>) {
+    let hold = hold_key(&kv_key);
+    let mut before = registered.clone();
+    if let Some(Versioned { value, .. }) = instance_override(state, &kv_key) {
+        value.apply_to(&mut before);
+    }
+    before.enabled &= state.kv_entry(&hold).is_none();
+    let writes = vec![delete(kv_key, Precondition::Any), delete(hold, Precondition::Any)];
+    (writes, InstanceDiff::between(Some(&before), registered))
+}
+
 /// Prepares for a registration, which has no `client` if it is persistent. An override yields from
 /// the time that its instance has registered as enabled. A registration without heartbeats ends a
 /// hold; one with heartbeats may come from the deleted process.
@@ -178,6 +194,17 @@ async fn try_write(node: &Node, key: &ServiceKey, writes: Vec<KvOp>, deadline: I
     {
         tracing::debug!(service = %key, %error, "cannot update instance overrides");
     }
+}
+
+/// Returns the first registration at each address, or none if the service has no overrides.
+pub(crate) fn overridden_registrations(
+    node: &Node,
+    key: &Allowed<Read, ServiceKey>,
+) -> BTreeMap<InstanceAddress, Instance> {
+    if !node.store().with_state(|state| service_records::has_overrides(state, key)) {
+        return BTreeMap::new();
+    }
+    registered(node, key).into_iter().rev().map(|it| (it.instance_address(), it)).collect()
 }
 
 /// Returns the names of the fields that an instance's registration does not determine, and `deleted`

@@ -18,7 +18,7 @@ use crate::api::http::native::pipeline::write_query::WriteQuery;
 use crate::api::http::response::EarlyResponse;
 use crate::api::http::response::status::naming_status;
 use crate::api::native_types::service::{
-    InstanceList, InstanceRow, InstancesUpdated, ServiceList, ServiceRow,
+    InstanceList, InstanceRow, InstancesUpdated, RegisteredValues, ServiceList, ServiceRow,
 };
 use crate::api::params::naming as check;
 use crate::auth::{Allowed, Caller, Read};
@@ -162,22 +162,32 @@ pub(crate) async fn instances(request: NativeRequest) -> NativeResult<Json<Insta
     };
     let causes = unhealthy_cause::causes(&app.node, &service, &items).await;
     let protected = service.protected_clusters();
-    let rows = items.iter().zip(causes).map(|(it, unhealthy)| InstanceRow {
-        ip: it.ip.to_string(),
-        port: it.port,
-        cluster: it.cluster().to_owned(),
-        weight: it.weight,
-        is_healthy: it.healthy,
-        is_enabled: it.enabled,
-        is_ephemeral: service.is_ephemeral,
-        metadata: it.metadata.iter().map(|(key, value)| (key.to_owned(), value.into())).collect(),
-        unhealthy,
-        is_checked: Some(service.is_checked(it)),
-        is_protected: !it.healthy
-            && it.enabled
-            && it.weight > 0.0
-            && protected.contains(it.cluster()),
-        overrides: draining::overrides(&app.node, &key, it),
+    let registrations = draining::overridden_registrations(&app.node, &key);
+    let rows = items.iter().zip(causes).map(|(it, unhealthy)| {
+        let overrides = draining::overrides(&app.node, &key, it);
+        let registered = registrations.get(&it.instance_address());
+        InstanceRow {
+            ip: it.ip.to_string(),
+            port: it.port,
+            cluster: it.cluster().to_owned(),
+            weight: it.weight,
+            is_healthy: it.healthy,
+            is_enabled: it.enabled,
+            is_ephemeral: service.is_ephemeral,
+            metadata: it
+                .metadata
+                .iter()
+                .map(|(key, value)| (key.to_owned(), value.into()))
+                .collect(),
+            unhealthy,
+            is_checked: Some(service.is_checked(it)),
+            is_protected: !it.healthy
+                && it.enabled
+                && it.weight > 0.0
+                && protected.contains(it.cluster()),
+            registered: registered.filter(|_| !overrides.is_empty()).map(RegisteredValues::from),
+            overrides,
+        }
     });
     request.reply(&InstanceList {
         total,
@@ -221,6 +231,9 @@ struct InstancesForm {
     /// override.
     #[serde(default)]
     metadata: BTreeMap<String, Option<String>>,
+    /// Restores all values that the instances registered. It cannot be combined with a change.
+    #[serde(default)]
+    clear_overrides: bool,
 }
 
 #[derive(Deserialize)]
@@ -245,8 +258,16 @@ pub(crate) async fn update_instances(
     let caller = request.caller();
     let query = WriteQuery::parse(&request.parts).map_err(bad_request)?;
     let update: InstancesForm = request.json()?;
-    let InstancesForm { namespace, group, service, instances, weight, is_enabled, metadata } =
-        update;
+    let InstancesForm {
+        namespace,
+        group,
+        service,
+        instances,
+        weight,
+        is_enabled,
+        metadata,
+        clear_overrides,
+    } = update;
     let key = caller.authorize::<_, ServiceKey>(service_key(
         query.namespace(&namespace),
         &group,
@@ -271,7 +292,13 @@ pub(crate) async fn update_instances(
     let put: Metadata = some.collect();
     let removed: Metadata = none.collect();
     let max = app.limits.metadata.unwrap_or(check::METADATA_OVER_HTTP);
-    let update = InstanceUpdate { weight, enabled: is_enabled, put, removed };
+    let update =
+        InstanceUpdate { weight, enabled: is_enabled, put, removed, clears: clear_overrides };
+    if update.clears && !update.is_empty() {
+        return Err(bad_request(
+            "clearOverrides cannot be combined with weight, isEnabled or metadata",
+        ));
+    }
     app.timeline.note_operator(&key, caller.author_name(None));
     let changed =
         batch_update::change(&app.node, &key, &addresses, &update, max, app.deadline()).await;

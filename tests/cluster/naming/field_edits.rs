@@ -347,3 +347,20 @@ async fn clearing_overrides_restores_the_current_registration() {
     expected["weight"] = json!(3.0);
     assert_eq!(it.instance().await, expected);
 }
+
+#[tokio::test]
+async fn blank_metadata_key_is_rejected_unless_it_is_stored() {
+    let it = EditedService::start().await;
+    let metadata = json!({" ": "x"});
+    let instances = json!([{"ip": "127.0.0.1", "port": 1}]);
+    for (route, fields) in [
+        ("settings", json!({"metadata": metadata})),
+        ("settings", json!({"cluster": {"metadata": metadata}})),
+        ("instances", json!({"instances": instances, "metadata": metadata})),
+    ] {
+        let (status, text) = it.post("dev", route, &fields).await;
+        assert!(status == 400 && text.contains("cannot be blank"), "{fields}: {text}");
+    }
+    it.nacos("PUT", "service", "&protectThreshold=0&metadata=%7B%22%20%22%3A%22y%22%7D").await;
+    it.edit(&json!({"metadata": metadata})).await;
+}

@@ -133,6 +133,11 @@ pub(crate) fn excess_length(before: &Metadata, after: &Metadata, max: usize) -> 
     (after > max.max(before)).then_some(after)
 }
 
+/// Returns whether `after` has a blank key that `before` lacks.
+pub(crate) fn adds_blank_key(before: &Metadata, after: &Metadata) -> bool {
+    after.iter().any(|(name, _)| name.trim().is_empty() && before.get(name).is_none())
+}
+
 /// An operator's override for an instance. It applies whichever client registers the instance.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InstanceOverride {

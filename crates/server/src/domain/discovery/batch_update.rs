@@ -14,7 +14,7 @@ use crate::auth::{Allowed, Write};
 use crate::domain::operation::error::Subject;
 use crate::domain::operation::naming_error::{NamingCode, NamingError};
 use crate::domain::operation::propose::update_kv;
-use crate::domain::service_records::InstanceOverride;
+use crate::domain::service_records::{InstanceOverride, adds_blank_key};
 
 /// A change to instance overrides. Fields that are not set stay unchanged.
 #[derive(Debug, Clone, Default)]
@@ -117,6 +117,10 @@ pub(crate) async fn change(
             let own = registered.iter().any(|it| it.enabled);
             let apply = |before: InstanceOverride| {
                 let after = change.apply_to(&before, registered);
+                if adds_blank_key(&first.metadata.with(&before.metadata), &after.metadata) {
+                    let text = "a metadata key cannot be blank";
+                    return Err(NamingError::new(NamingCode::Metadata, text));
+                }
                 before.check_growth(&after.metadata, max_metadata).map(|()| after)
             };
             let edit =

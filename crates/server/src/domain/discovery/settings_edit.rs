@@ -16,7 +16,7 @@ use crate::domain::operation::kv;
 use crate::domain::operation::propose::update_kv;
 use crate::domain::service_records::checker::{CheckerSpec, InvalidChecker};
 use crate::domain::service_records::{
-    self, Checker, Cluster, Selector, ServiceSettings, Versioned, excess_length,
+    self, Checker, Cluster, Selector, ServiceSettings, Versioned, adds_blank_key, excess_length,
 };
 
 /// The fields of a checker that have no effect until [`Cluster::is_strict`] is set.
@@ -59,6 +59,8 @@ pub(crate) enum SettingsEditError {
          key first"
     )]
     MetadataTooLong { length: usize, max: usize },
+    #[error("a metadata key cannot be blank")]
+    BlankKey,
     #[error("{0}")]
     Denied(Denied),
     #[error(transparent)]
@@ -73,6 +75,9 @@ fn patch_metadata(
     let put = patch.iter().filter_map(|(name, value)| Some((&**name, value.as_deref()?)));
     let removed = patch.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| (&**name, ""));
     let patched = metadata.with(&put.collect()).without(&removed.collect());
+    if adds_blank_key(metadata, &patched) {
+        return Err(SettingsEditError::BlankKey);
+    }
     if let Some(length) = excess_length(metadata, &patched, max) {
         return Err(SettingsEditError::MetadataTooLong { length, max });
     }

@@ -186,6 +186,7 @@ pub(crate) async fn update(request: NativeRequest) -> NativeResult<Json<ServiceS
         }
         SettingsEditError::Checker(_)
         | SettingsEditError::NoCheckPort
+        | SettingsEditError::BlankKey
         | SettingsEditError::MetadataTooLong { .. } => bad_request(&error.to_string()),
         SettingsEditError::Denied(denied) => denied.into(),
         SettingsEditError::Failed(failure) => failed(&failure),

@@ -27,6 +27,8 @@ async fn service_status_counts_what_clients_receive() {
     }
     let all = auth_cluster.get_json("dev", 0, "services?sort=health").await;
     let rows = all["services"].as_array().unwrap().iter();
+    let serving: Value = rows.clone().map(|it| it["serving"].clone()).collect();
+    assert_eq!(serving, json!([0, 1, 1, 1, 0]));
     let rows = rows.map(|it| json!([it["name"], it["status"], it["disabled"], it["available"]]));
     assert_eq!(
         rows.collect::<Value>(),

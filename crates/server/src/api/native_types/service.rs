@@ -57,6 +57,8 @@ pub struct ServiceRow {
     pub(crate) disabled: usize,
     /// Instances that receive traffic: enabled, with a weight above 0, and healthy or protected.
     pub(crate) available: usize,
+    /// The available instances that are healthy. They determine the status.
+    pub(crate) serving: usize,
     /// down: no healthy instance receives traffic, or the service has lost its instances. degraded:
     /// some instance is unhealthy, is disabled or has the weight 0. empty: no instances.
     #[cfg_attr(test, schemars(with = "ServiceStatus"))]

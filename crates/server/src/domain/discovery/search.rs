@@ -80,6 +80,8 @@ pub(crate) struct ServiceSummary {
     /// Number of instances that receive traffic. It includes unhealthy ones while the protection
     /// threshold is reached.
     pub(crate) available: usize,
+    /// Number of healthy instances that receive traffic, which determines the status.
+    pub(crate) serving: usize,
     pub(crate) status: ServiceStatus,
     pub(crate) outage: Option<Outage>,
     pub(crate) is_ephemeral: bool,
@@ -109,6 +111,7 @@ pub(crate) fn summarize(naming: &Naming, caller: &Caller, service: &Service) -> 
         unchecked: all.iter().filter(|it| !service.is_checked(it)).count(),
         enabled: count(|it| it.enabled),
         available: listed.instances.iter().filter(|it| it.healthy && it.weight > 0.0).count(),
+        serving,
         status,
         outage,
         is_ephemeral: service.is_ephemeral,

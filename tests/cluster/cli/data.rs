@@ -245,11 +245,6 @@ async fn service_register_is_persistent_by_default() {
     cli.fails("service delete G/db", "it has 2 instances").await;
     cli.ok(&format!("service deregister G/db {one} {two}")).await;
     cli.ok("service delete G/db").await;
-    // If the outage monitor saw the disabled instances, the outage ends only at a later check.
-    wait_until("the end of the outage", READY_TIMEOUT, async || {
-        (!cli.run("service get G/db", "").await.success).then_some(())
-    })
-    .await;
     cli.fails("service get G/db", r#"service "db" not found in namespace "public", group "G""#)
         .await;
 }

@@ -23,7 +23,6 @@ use super::state::Naming;
 use super::verdict::ServiceFacts;
 use super::{services, write_kv};
 use crate::domain::events::event::EventService;
-use crate::domain::events::invalidation::InvalidationSubject;
 use crate::domain::events::ring;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::kv;
@@ -93,6 +92,7 @@ pub(crate) async fn run(naming: Arc<Naming>) {
     let mut expired_at = Instant::now();
     loop {
         sleep(CHECK_INTERVAL).await;
+        monitor.naming.deleted_services.lock().clear();
         if !node.has_instance_lists() || !node.is_current() || node.staleness().is_some() {
             // The instance lists may be wrong, so this time does not count toward the debounce.
             monitor.unannounced.clear();
@@ -191,14 +191,6 @@ impl OutageMonitor {
             && !is_serving(&self.naming.node, &service.key)
     }
 
-    fn set_pending(&self, service: &ServiceKey, outage: Option<Outage>) {
-        match outage {
-            Some(outage) => self.naming.pending_outages.lock().insert(service.clone(), outage),
-            None => self.naming.pending_outages.lock().remove(service),
-        };
-        self.naming.invalidations.record(InvalidationSubject::Service(service.clone()));
-    }
-
     /// Returns the services to examine, each with the time at which it was seen to lose an instance.
     fn take_suspects(&mut self) -> BTreeMap<ServiceKey, Option<u64>> {
         let node = &self.naming.node;
@@ -243,7 +235,7 @@ impl OutageMonitor {
             if activity.is_deleted(&current) {
                 // After a restart, its tombstones would list the service again.
                 node.naming().remove_service(&service);
-                self.set_pending(&service, None);
+                self.naming.set_pending_outage(&service, None);
                 continue;
             }
             let pending = self.naming.pending_outages.lock().get(&service).copied();
@@ -262,19 +254,19 @@ impl OutageMonitor {
             let outage = activity.outage(now_ms);
             if !self.is_down(&current, activity, pending.filter(|it| it.cause.is_some())) {
                 if pending.is_some() {
-                    self.set_pending(&service, None);
+                    self.naming.set_pending_outage(&service, None);
                 }
             } else if is_expected
                 && !tracked.contains(&service)
                 && counts.admit(&service, activity.callers())
             {
-                self.set_pending(&service, Some(outage));
+                self.naming.set_pending_outage(&service, Some(outage));
             } else if let Some(pending) = pending
                 && pending.cause.is_none()
                 && outage.cause.is_some()
             {
                 let subscribers = pending.subscribers;
-                self.set_pending(&service, Some(Outage { subscribers, ..outage }));
+                self.naming.set_pending_outage(&service, Some(Outage { subscribers, ..outage }));
             }
             let if_shut_down = Outage { cause: Some(ChangeCause::Deregistered), ..outage };
             if silent_nodes > 0 && !self.is_down(&current, activity, Some(if_shut_down)) {
@@ -305,7 +297,7 @@ impl OutageMonitor {
             let pending = self.naming.pending_outages.lock().get(&service).copied();
             down += u64::from(!is_up);
             if pending.is_some() && (is_up || has_record) {
-                self.set_pending(&service, None);
+                self.naming.set_pending_outage(&service, None);
             }
             if is_up == has_record {
                 let change = (service.clone(), is_up);
@@ -383,7 +375,7 @@ impl OutageMonitor {
             return Some((delete_record(service, record.revision), event));
         }
         if activity.is_deleted(&service_records::snapshot(node, service)) {
-            self.set_pending(service, None);
+            self.naming.set_pending_outage(service, None);
         }
         let mut outage = outages::find(&self.naming, service)?;
         let has_failed_starts = self.failing_program(service).is_some();
@@ -418,7 +410,7 @@ impl OutageMonitor {
             if since.elapsed() >= ABANDONED_GRACE {
                 // Its callers may return.
                 node.naming().suspect(&service, Suspicion::Changed);
-                self.set_pending(&service, None);
+                self.naming.set_pending_outage(&service, None);
                 let record = outage_record::get(&node.store().snapshot(), &service);
                 writes.extend(record.map(|it| delete_record(&service, it.revision)));
             }

@@ -2,7 +2,7 @@
 //! notifications and removal of stale instance overrides. [`quorate_raft::ephemeral`] synchronizes
 //! ephemeral instances between nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ use super::subscribe::Subscriptions;
 use super::switches::{self, Switches};
 use super::udp_push::shared_state::UdpPush;
 use crate::domain::clients::model::unregistered_ends::UnregisteredEnds;
-use crate::domain::events::invalidation::InvalidationLog;
+use crate::domain::events::invalidation::{InvalidationLog, InvalidationSubject};
 use crate::domain::operation::naming_error::NamingError;
 use crate::domain::service_records;
 use crate::platform::address_filter::AddressFilter;
@@ -65,6 +65,8 @@ pub(crate) struct Naming {
     pub(super) health_checks: Mutex<Schedule>,
     /// The outages that this node has noticed and the leader has not announced.
     pub(super) pending_outages: Mutex<BTreeMap<ServiceKey, Outage>>,
+    /// The services that were deleted since the current check for outages began.
+    pub(super) deleted_services: Mutex<BTreeSet<ServiceKey>>,
     pub(super) unregistered_ends: UnregisteredEnds,
     is_stopping: AtomicBool,
     /// Signaled when a push is withheld because the instance lists are incomplete.
@@ -72,6 +74,18 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
+    /// Sets or removes the pending outage of a service. A deleted service gets none from the check
+    /// in progress, which may have gathered its facts before the deletion.
+    pub(super) fn set_pending_outage(&self, service: &ServiceKey, outage: Option<Outage>) {
+        let mut pending = self.pending_outages.lock();
+        match outage.filter(|_| !self.deleted_services.lock().contains(service)) {
+            Some(outage) => pending.insert(service.clone(), outage),
+            None => pending.remove(service),
+        };
+        drop(pending);
+        self.invalidations.record(InvalidationSubject::Service(service.clone()));
+    }
+
     pub(crate) fn new(
         node: Node,
         metrics: Arc<Metrics>,
@@ -99,6 +113,7 @@ impl Naming {
             switches: Mutex::default(),
             health_checks: Mutex::default(),
             pending_outages: Mutex::default(),
+            deleted_services: Mutex::default(),
             unregistered_ends: UnregisteredEnds::default(),
             is_stopping: AtomicBool::new(false),
             withheld_push: Notify::new(),

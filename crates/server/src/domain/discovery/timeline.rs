@@ -136,10 +136,11 @@ impl ServiceTimeline {
     pub(crate) async fn record_deletion(&self, service: &ServiceKey) {
         let event = ServiceEvent::new(ServiceEventKind::Deleted, clock::unix_ms());
         self.history.lock().push(service.clone(), event);
-        self.naming.pending_outages.lock().remove(service);
         let registry = self.naming.node.naming();
         registry.remove_service(service);
-        // A check that is in progress may add the outage again.
+        self.naming.deleted_services.lock().insert(service.clone());
+        self.naming.set_pending_outage(service, None);
+        // The next check stops tracking the service.
         registry.suspect(service, Suspicion::Changed);
         self.flush(&[]).await;
     }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Cli;
 use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
-use crate::harness::{Client, Cluster, GrpcClient, Key, Options, wait_until_eq};
+use crate::harness::{Client, Cluster, GrpcClient, Key, Options, payload, wait_until_eq};
 use crate::naming::dns::{dns_address, encode_query, query_udp};
 
 /// Returns some fields of each row, separated by spaces and sorted.
@@ -171,6 +171,28 @@ async fn callers_include_every_protocol_and_outlive_their_connection() {
     let text = cli.ok("service subscribers g/orders").await;
     assert!(text.contains("cart (inferred)") && text.contains("a\\u{1b}[2J"), "{text}");
     cli.fails("service subscribers g/typo", "not found").await;
+}
+
+#[tokio::test]
+async fn subscriber_has_the_name_that_its_config_connection_sent() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let (cli, node) = (Cli::new(&cluster), &cluster.nodes()[0]);
+    cli.ok("service register g/orders 127.0.0.8:80 --ephemeral").await;
+    let mut config = GrpcClient::set_up(node.grpc()).await.unwrap();
+    config.query(&Key::new("app.yml")).await.unwrap();
+    let mut naming = GrpcClient::connect(node.grpc()).await.unwrap();
+    let setup = json!({"clientVersion": "Test:v1", "abilityTable": {},
+        "labels": {"source": "sdk", "module": "naming"}});
+    naming.open_stream(payload("ConnectionSetupRequest", setup.to_string())).await.unwrap();
+    naming.next().await.unwrap();
+    let body = json!({"namespace": "public", "groupName": "g", "serviceName": "orders",
+        "subscribe": true});
+    assert!(naming.request("SubscribeServiceRequest", &body).await.unwrap().is_success());
+    wait_until_eq("test true".to_owned(), async || {
+        let report = cli.json("service callers g/orders").await;
+        columns(&report["callers"], &["application", "isSubscribed"]).join(", ")
+    })
+    .await;
 }
 
 #[tokio::test]

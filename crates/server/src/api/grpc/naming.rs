@@ -393,12 +393,13 @@ fn subscriber(connection: &Connection, clusters: &str) -> Subscriber {
     let setup = connection.setup();
     let (ip, agent) =
         setup.map(|it| (it.client_ip.clone(), it.version.clone())).unwrap_or_default();
+    let app = connection.application().filter(|it| !it.is_empty()).unwrap_or("unknown");
     Subscriber {
         client: connection.id.clone(),
         ip,
         port: 0,
         agent,
-        app: truncate(setup.and_then(|setup| setup.app()).unwrap_or("unknown").to_owned()),
+        app: truncate(app.to_owned()),
         clusters: clusters.to_owned(),
     }
 }

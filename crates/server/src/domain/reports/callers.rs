@@ -147,6 +147,7 @@ pub(crate) fn local_callers(
             Some(mut lookup) => {
                 lookup.read.client = read.client;
                 lookup.read.services = read.services;
+                lookup.read.process_name = read.process_name;
                 lookup
             }
             None => ServiceLookup { read: *read, subscription: None },

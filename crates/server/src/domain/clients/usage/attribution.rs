@@ -1,4 +1,5 @@
-//! Copies each reader's services from the model into its record, which outlives the model's facts.
+//! Copies each reader's services and name from the model into its record, which outlives the model's
+//! facts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -132,6 +133,12 @@ async fn update_at(
                     .extend(channel.allowed().map(|it| (it.0, own)));
             }
         }
+        let mut names = HashMap::new();
+        for process in processes.iter().filter(|it| !it.identity.application.is_empty()) {
+            let name = process.identity.application.as_str();
+            let unnamed = process.channels.iter().filter(|it| it.identity.application.is_empty());
+            names.extend(unnamed.map(|channel| (channel.id, name)));
+        }
         let set = |item: &dyn Fn() -> ItemName, read: &mut ClientRead| {
             let own = match read.connection.as_str() {
                 // A DNS query has nothing but its address, which another pod can have later.
@@ -145,6 +152,11 @@ async fn update_at(
             };
             if let Some(own) = own {
                 read.services = own.iter().take(MAX_SERVICES).cloned().collect();
+            }
+            if !read.connection.is_empty()
+                && let Some(name) = names.get(&connection_id(&read.connection))
+            {
+                read.process_name = Some(Box::from(*name));
             }
         };
         usage.configs.visit_mut(
@@ -183,7 +195,10 @@ pub struct NamedReader {
 impl NamedReader {
     pub(crate) fn new(read: &ClientRead, viewer: &Caller) -> Self {
         let visible = read.services.iter().filter(|service| viewer.can_list(*service));
-        let (name, name_source) = read.client.name(visible.map(ServiceKey::name));
+        let (name, name_source) = match read.process_name.as_deref() {
+            Some(name) => (name, NameSource::Reported),
+            None => read.client.name(visible.map(ServiceKey::name)),
+        };
         let client = ClientIdentity { application: name.to_owned(), ..read.client.clone() };
         let protocol = read.protocol;
         let last_seen = read.last_ms;

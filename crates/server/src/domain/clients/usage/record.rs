@@ -117,6 +117,9 @@ pub(crate) struct ClientRead {
     pub(crate) connection: String,
     /// The services that the client had registered around the time of its last read.
     pub(crate) services: Vec<ServiceKey>,
+    /// The name that another connection of the process sent, if this one sent none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) process_name: Option<Box<str>>,
     /// The revision that wrote the version last read. `None` for a missing config and a service.
     pub(crate) revision: Option<u64>,
     /// It is never saved, because a hash can reveal short content.
@@ -186,7 +189,8 @@ impl ClientRead {
         self.services.iter().for_each(|service| names.add(service.name()));
     }
 
-    /// Estimates the memory use. The estimate never changes, so it leaves out `services`.
+    /// Estimates the memory use. The estimate never changes, so it leaves out what
+    /// attribution adds.
     pub(super) fn bytes(&self) -> usize {
         let ClientIdentity { address, application, user, sdk } = &self.client;
         let texts = [address, application, user, sdk, &self.connection, &self.clusters];

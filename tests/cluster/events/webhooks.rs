@@ -48,6 +48,7 @@ async fn webhook_supports_filters_rotation_skip_and_resume() {
     check_filter_and_rotation(&cluster, &receiver, &secret).await;
     check_skip_and_lag(&cluster, &receiver).await;
     check_gone_disables(&cluster, &receiver).await;
+    check_skipped_failure_is_reported(&cluster, &receiver).await;
     check_invalid_requests(cluster.client(0)).await;
 
     // Saving the cursor is a write, which must not cause another.
@@ -130,6 +131,42 @@ async fn check_gone_disables(cluster: &Cluster, receiver: &WebhookReceiver) {
     receiver.wait_accepted(pending).await;
 }
 
+async fn check_skipped_failure_is_reported(cluster: &Cluster, receiver: &WebhookReceiver) {
+    let client = cluster.client(0);
+    receiver.set_mode(ReceiverMode::Status(503));
+    publish(cluster, "app-4").await;
+    wait_for_state(client, "failing").await;
+    admin_ok(cluster, &["webhook", "skip", "hook", "--all"]).await;
+    let last_error = async || get(client, "webhooks/hook").await["lastError"].clone();
+    assert_eq!(last_error().await, "the receiver responded with status 503");
+    receiver.set_mode(ReceiverMode::Status(200));
+    publish(cluster, "app-5").await;
+    wait_until_eq(Value::Null, last_error).await;
+}
+
+#[tokio::test]
+async fn webhook_reports_that_no_namespace_matches() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let client = cluster.client(0);
+    let receiver = WebhookReceiver::start().await;
+    receiver.subscribe(client, "hook").await;
+    let is_idle = async || get(client, "webhooks/hook").await["hasNoNamespace"].clone();
+    assert_eq!(is_idle().await, false);
+    let url = receiver.url();
+    for (pattern, write) in [
+        ("billing", "cs/configs?dataId=a&group=G&tenant=billing&content=x"),
+        ("shop-*", "ns/instance?namespaceId=shop-1&serviceName=a&ip=127.0.0.1&port=80"),
+    ] {
+        admin_ok(&cluster, &["endpoint", "set", "hook", &url, "--namespaces", pattern]).await;
+        assert_eq!(is_idle().await, true, "{pattern}");
+        assert_eq!(client.call("POST", &format!("/nacos/v1/{write}")).await.unwrap().status, 200);
+        wait_until_eq(json!(false), async || is_idle().await).await;
+    }
+    let set = ["webhook", "set", "hook", "--endpoint", "hook", "--namespace", "billing"];
+    let error = admin_command(&cluster, &set).await.expect_failure();
+    assert!(error.contains("would receive no events"), "{error}");
+}
+
 async fn check_invalid_requests(client: &Client) {
     let before =
         (get(client, "endpoints").await, get(client, "webhooks/hook").await["types"].clone());
@@ -150,6 +187,8 @@ async fn check_invalid_requests(client: &Client) {
             400,
             "keepAuthorization",
         ),
+        ("endpoints/e", json!({"url": url, "namespaces": "a,b"}), 400, "namespaces"),
+        ("webhooks/hook", json!({"endpoint": "hook", "namespace": "a,b"}), 400, "namespace"),
         ("endpoints/-e", json!({"url": url, "namespaces": "*"}), 400, "name"),
         ("webhooks/hook", json!({"endpoint": "none"}), 404, "endpoint \"none\""),
         ("webhooks/hook", json!({"endpoint": "hook", "types": ["config"]}), 400, "types"),

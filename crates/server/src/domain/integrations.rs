@@ -2,6 +2,7 @@
 //!
 //! - [`endpoint`], [`webhook`]: the stored definitions and their administration.
 //! - [`webhook_api`]: a webhook in requests and responses.
+//! - [`namespace_scope`]: whether their patterns can match a namespace.
 //! - [`outbound`], [`instance_probe`]: requests to an endpoint or an instance, restricted to the allowed networks.
 //! - [`delivery`], [`delivery_error`], [`signature`]: send events to a webhook, retry and sign them.
 //! - [`chat`], [`chat_message`], [`chat_response`]: the requests, texts and errors of chat services.
@@ -22,6 +23,7 @@ pub(crate) mod error;
 mod headers;
 pub(crate) mod instance_probe;
 mod masked_url;
+mod namespace_scope;
 pub(crate) mod outbound;
 mod pacing;
 pub mod records;

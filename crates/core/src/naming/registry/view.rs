@@ -228,6 +228,12 @@ impl Registry {
         keys.filter(is_listed).cloned().collect()
     }
 
+    /// Returns whether a known service is in a namespace that satisfies `is_match`.
+    #[must_use]
+    pub fn has_namespace(&self, is_match: impl Fn(&str) -> bool) -> bool {
+        self.read().sorted_services.iter().any(|key| is_match(key.namespace()))
+    }
+
     /// Returns the live records of one client, or of all clients if `only` is `None`, sorted by
     /// service.
     #[must_use]

@@ -180,6 +180,7 @@ struct DeliveryWorker<'a> {
     delivered_ms: Option<u64>,
     failure: Option<DeliveryFailure>,
     discarded: Option<String>,
+    abandoned: Option<DeliveryFailure>,
     failures: u32,
     is_disabled: bool,
     next_save: Instant,
@@ -193,7 +194,8 @@ pub(super) async fn run(integrations: &Integrations, name: &str) {
         return;
     }
     let Some(hook) = records::find::<Webhook>(&node.store().snapshot(), name) else { return };
-    let DeliveryProgress { cursor, delivered_ms, failure, discarded } = hook.record.progress;
+    let DeliveryProgress { cursor, delivered_ms, failure, discarded, abandoned } =
+        hook.record.progress;
     let mut worker = DeliveryWorker {
         integrations,
         name,
@@ -205,6 +207,7 @@ pub(super) async fn run(integrations: &Integrations, name: &str) {
         delivered_ms,
         failure,
         discarded,
+        abandoned,
         failures: 0,
         is_disabled: false,
         next_save: Instant::now(),
@@ -218,10 +221,21 @@ impl DeliveryWorker<'_> {
     }
 
     fn progress(&self) -> DeliveryProgress {
-        let cursor = self.backlog.start().unwrap_or(self.reader.cursor());
-        let delivered_ms = self.delivered_ms;
-        let discarded = self.discarded.clone();
-        DeliveryProgress { cursor, delivered_ms, failure: self.failure.clone(), discarded }
+        DeliveryProgress {
+            cursor: self.backlog.start().unwrap_or(self.reader.cursor()),
+            delivered_ms: self.delivered_ms,
+            failure: self.failure.clone(),
+            discarded: self.discarded.clone(),
+            abandoned: self.abandoned.clone(),
+        }
+    }
+
+    /// Stops retrying, and keeps the error, because nothing shows that the receiver has recovered.
+    fn abandon_failure(&mut self) {
+        if let Some(failure) = self.failure.take() {
+            self.abandoned = Some(failure);
+        }
+        self.failures = 0;
     }
 
     /// Delivers or waits for one event. Returns false if the webhook is no longer active.
@@ -237,8 +251,7 @@ impl DeliveryWorker<'_> {
             // An operator skipped events.
             self.backlog.remove(|start| start < stored.cursor);
             self.reader = FeedReader::new(cluster, stored.cursor.max(self.reader.cursor()));
-            self.failure = None;
-            self.failures = 0;
+            self.abandon_failure();
         }
         let step = self.read(&state, &hook.record).await;
         drop(state);
@@ -266,8 +279,7 @@ impl DeliveryWorker<'_> {
             (FeedStep::Scanning, None) => tokio::task::yield_now().await,
             (FeedStep::CaughtUp(revision), None) => {
                 // The failed event no longer matches, because the filter or the endpoint changed.
-                self.failure = None;
-                self.failures = 0;
+                self.abandon_failure();
                 wait_for_write(node, revision).await;
             }
         }
@@ -335,6 +347,7 @@ impl DeliveryWorker<'_> {
             }
             self.delivered_ms = Some(clock::unix_ms());
             self.discarded = None;
+            self.abandoned = None;
             self.failures = 0;
             return None;
         };
@@ -346,6 +359,7 @@ impl DeliveryWorker<'_> {
                     target: LOG_TARGET, webhook, event, %error, "chat message discarded"
                 );
                 self.discarded = Some(format!("discarded event {event}: {error}"));
+                self.abandoned = None;
                 self.failure = None;
                 self.failures = 0;
                 return None;

@@ -12,6 +12,7 @@ use super::Integrations;
 use super::error::{IntegrationError, OutboundError};
 use super::headers::parse_headers;
 use super::masked_url::{MASK, mask_url};
+use super::namespace_scope::check_matchable;
 use super::records::{self, IntegrationRecord, NamedRecord};
 use crate::codec::glob;
 use crate::domain::events::filter::check_pattern;
@@ -224,6 +225,9 @@ impl Integrations {
         let headers = parse_headers(&request.headers)?;
         let decide = |state: &State| -> Result<_, IntegrationError> {
             let stored = records::find::<OutboundEndpoint>(state, name).map(|it| it.record);
+            if stored.as_ref().is_none_or(|it| it.namespaces != request.namespaces) {
+                check_matchable("namespaces", &request.namespaces)?;
+            }
             let mut endpoint = OutboundEndpoint {
                 url: unmask(&url, stored.as_ref())?,
                 namespaces: request.namespaces.clone(),

@@ -13,6 +13,7 @@ use super::chat::WebhookFormat;
 use super::chat_message::DEFAULT_CHAT_TYPES;
 use super::endpoint::{self, OutboundEndpoint};
 use super::error::IntegrationError;
+use super::namespace_scope::{check_filter, matches_existing};
 use super::records::{self, IntegrationRecord, NamedRecord};
 use super::signature::{generate_secret, parse_secret};
 use super::webhook_api::{DeliveryCause, WebhookRequest, WebhookState, WebhookSummary};
@@ -61,6 +62,9 @@ pub(super) struct DeliveryProgress {
     /// The error for which a chat message was discarded, until a later one is delivered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) discarded: Option<String>,
+    /// The failure of an event that is no longer retried, until a later one is delivered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) abandoned: Option<DeliveryFailure>,
 }
 
 /// An unbroken series of failed deliveries.
@@ -76,8 +80,16 @@ pub(super) struct DeliveryFailure {
 }
 
 impl DeliveryProgress {
+    fn last_failure(&self) -> Option<&DeliveryFailure> {
+        self.failure.as_ref().or(self.abandoned.as_ref())
+    }
+
+    fn last_error(&self) -> Option<String> {
+        self.last_failure().map(|it| it.error.clone()).or_else(|| self.discarded.clone())
+    }
+
     fn last_cause(&self) -> Option<DeliveryCause> {
-        if let Some(failure) = &self.failure {
+        if let Some(failure) = self.last_failure() {
             return failure.cause.clone();
         }
         self.discarded
@@ -146,7 +158,7 @@ impl Integrations {
     }
 
     fn summarize_webhook(&self, state: &State, name: &str, webhook: &Webhook) -> WebhookSummary {
-        let DeliveryProgress { cursor, delivered_ms, failure, discarded } = &webhook.progress;
+        let DeliveryProgress { cursor, delivered_ms, failure, .. } = &webhook.progress;
         let mut reader = FeedReader::new(self.cluster(), *cursor);
         let lag_ms = match webhook.peek(state, &mut reader) {
             FeedStep::Event(next) => clock::unix_ms().saturating_sub(next.time_ms),
@@ -159,6 +171,8 @@ impl Integrations {
             FeedStep::CaughtUp(_) => 0,
         };
         let secret = self.cipher.decrypt(&secret_context(name), &webhook.secret);
+        let allowed = endpoint::find(state, &webhook.endpoint).unwrap_or_default().namespaces;
+        let patterns = [webhook.filter.namespace.as_str(), allowed.as_str()];
         WebhookSummary {
             name: name.to_owned(),
             endpoint: webhook.endpoint.clone(),
@@ -168,10 +182,11 @@ impl Integrations {
             cursor: EventId::new(webhook.cluster, *cursor).to_string(),
             lag_seconds: lag_ms / 1000,
             last_delivery_time: *delivered_ms,
-            last_error: failure.as_ref().map(|it| it.error.clone()).or_else(|| discarded.clone()),
+            last_error: webhook.progress.last_error(),
             last_error_cause: webhook.progress.last_cause(),
             failing_since: failure.as_ref().map(|it| it.since_ms),
             is_secret_unreadable: secret.is_none() && !webhook.secret.is_empty(),
+            has_no_namespace: !matches_existing(&self.node, state, patterns),
             secret: None,
         }
     }
@@ -223,8 +238,14 @@ impl Integrations {
         let WebhookRequest { endpoint, types, namespace, group, data_id, format, secret } = request;
         let filter = FeedFilter::new(types, [namespace, group, data_id])?;
         let decide = |state: &State| -> Result<_, IntegrationError> {
-            records::require::<OutboundEndpoint>(state, &endpoint)?;
+            let allowed = records::require::<OutboundEndpoint>(state, &endpoint)?.record.namespaces;
             let existing = records::find::<Webhook>(state, name).map(|it| it.record);
+            let has_same_scope = existing.as_ref().is_some_and(|it| {
+                it.endpoint == endpoint && it.filter.namespace == filter.namespace
+            });
+            if !has_same_scope {
+                check_filter(&filter.namespace, &allowed)?;
+            }
             let old_format = existing.as_ref().map(|it| it.format);
             let format = format.or(old_format).unwrap_or_default();
             let mut webhook = existing.unwrap_or_else(|| {
@@ -337,7 +358,9 @@ impl Integrations {
                 }
             };
             webhook.progress.cursor = cursor;
-            webhook.progress.failure = None;
+            if let Some(failure) = webhook.progress.failure.take() {
+                webhook.progress.abandoned = Some(failure);
+            }
             Ok(None)
         };
         self.change_webhook(name, deadline, skip).await

@@ -54,13 +54,16 @@ pub struct WebhookSummary {
     pub lag_seconds: u64,
     /// Unix time in milliseconds.
     pub(crate) last_delivery_time: Option<u64>,
-    /// The error of the last delivery, while deliveries fail or after a chat message was discarded.
+    /// The error of the last delivery, even if its event was then skipped or discarded.
     pub last_error: Option<String>,
     pub(crate) last_error_cause: Option<DeliveryCause>,
     /// Unix time in milliseconds.
     pub(crate) failing_since: Option<u64>,
     /// Whether the secret was encrypted with a cluster secret that this node does not have.
     pub is_secret_unreadable: bool,
+    /// Whether no existing namespace matches both the filter and the endpoint, so that the webhook
+    /// receives no events.
+    pub(crate) has_no_namespace: bool,
     /// The signing secret, only in the response that generated it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,

@@ -116,6 +116,27 @@ async fn direct_and_referenced_endpoints_are_never_stale() {
     check_frontends(&admin, &mut connection).await;
 }
 
+#[tokio::test]
+async fn registered_type_removes_fixed_addresses_but_own_reference_keeps_them() {
+    let cluster = start_standalone().await;
+    let admin = McpAdmin::new(&cluster, 0);
+    let form = |endpoint: Value| {
+        json!({"serverSpecification": server("fixed", "1", "mcp-sse"),
+            "endpointSpecification": endpoint})
+    };
+    data(&admin.write("POST", &form(direct(7001))).await);
+    let own =
+        json!({"type": "REF", "data": {"groupName": "mcp-endpoints", "serviceName": "fixed::1"}});
+    data(&admin.write("PUT", &form(own)).await);
+    assert_eq!(admin.ports("fixed", "1").await, json!([7001]));
+
+    data(&admin.write("PUT", &form(json!({"type": "REGISTERED"}))).await);
+    assert_eq!(admin.ports("fixed", "1").await, json!([]));
+    let mut connection = McpConnection::open(&cluster, 0).await;
+    assert_eq!(connection.endpoint(REGISTER, "fixed", "1", 7002).await, 0);
+    wait_until_eq(json!([7002]), || admin.ports("fixed", "1")).await;
+}
+
 async fn has_service(client: &Client, group: &str, name: &str) -> bool {
     let path = format!("/nacos/v3/admin/ns/service?groupName={group}&serviceName={name}");
     client.get_path(&path).await.unwrap().status == 200

@@ -236,7 +236,9 @@ impl SavePlan<'_> {
             (Some(EndpointSpecification { target, transport_protocol }), _) => {
                 let service = match target {
                     EndpointTarget::Service(service) => service.clone(),
-                    EndpointTarget::Direct(_) => layout::own_service(name, version)?,
+                    EndpointTarget::Direct(_) | EndpointTarget::Registered => {
+                        layout::own_service(name, version)?
+                    }
                 };
                 ServiceRef::new(&service, transport_protocol.clone())
             }
@@ -281,6 +283,7 @@ impl SavePlan<'_> {
             Some(EndpointTarget::Service(it)) if *it != layout::own_service(name, version)? => {
                 addresses.clear();
             }
+            Some(EndpointTarget::Registered) => addresses.clear(),
             Some(EndpointTarget::Service(_)) | None => {}
         }
         Ok(addresses)
@@ -310,7 +313,7 @@ impl SavePlan<'_> {
         remote: &RemoteConfig,
         is_new: bool,
     ) -> Result<Vec<KvOp>, AiError> {
-        let McpSpecification { name, version, .. } = self.specification;
+        let McpSpecification { name, version, endpoint, .. } = self.specification;
         let state = &self.lookup.state;
         let service = layout::own_service(name, version)?;
         if !remote.listed().is_empty() {
@@ -326,9 +329,13 @@ impl SavePlan<'_> {
         }
         let is_this_version = |other_id: &str, other: &str| other_id == id && other == version;
         // For a new version, the service is left over from a deleted one.
-        let is_obsolete = direct::is_managed(state, &service)
-            && (is_new || !remote.services(name.namespace()).contains(&service))
-            && !self.lookup.referenced_services(is_this_version).contains(&service);
+        let is_unused = || {
+            (is_new || !remote.services(name.namespace()).contains(&service))
+                && !self.lookup.referenced_services(is_this_version).contains(&service)
+        };
+        let is_cleared = !is_new
+            && endpoint.as_ref().is_some_and(|it| matches!(it.target, EndpointTarget::Registered));
+        let is_obsolete = direct::is_managed(state, &service) && (is_cleared || is_unused());
         Ok(if is_obsolete { direct::remove(state, &service) } else { Vec::new() })
     }
 }

@@ -136,6 +136,9 @@ pub(super) enum EndpointTarget {
     Service(ServiceKey),
     /// A fixed address.
     Direct(Instance),
+    /// Only the endpoints that clients register. A reference to the version's own service differs
+    /// in that it keeps fixed addresses, because Nacos's clients send back the reference they read.
+    Registered,
 }
 
 /// A valid `endpointSpecification`.
@@ -337,8 +340,10 @@ fn parse_endpoint(
             let port = port.as_str().map_or_else(|| port.to_string(), str::to_owned);
             EndpointTarget::Direct(instances::parse(address, &port, Metadata::default())?)
         }
+        Some("REGISTERED") => EndpointTarget::Registered,
         None | Some(_) => {
-            return Err(AiError::Invalid(format!("`{ENDPOINT}.type` must be REF or DIRECT")));
+            let text = format!("`{ENDPOINT}.type` must be REGISTERED, REF or DIRECT");
+            return Err(AiError::Invalid(text));
         }
     };
     Ok(Some(EndpointSpecification { target, transport_protocol }))

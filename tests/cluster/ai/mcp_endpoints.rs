@@ -137,6 +137,19 @@ async fn registered_type_removes_fixed_addresses_but_own_reference_keeps_them() 
     wait_until_eq(json!([7002]), || admin.ports("fixed", "1")).await;
 }
 
+#[tokio::test]
+async fn counts_tell_registry_documents_from_other_configs() {
+    let cluster = start_standalone().await;
+    let admin = McpAdmin::new(&cluster, 0);
+    data(&admin.write("POST", &json!({"serverSpecification": server("a", "1", "stdio")})).await);
+    let ordinary = "/nacos/v1/cs/configs?dataId=app&group=agent&content=x";
+    assert_eq!(admin.0.call("POST", ordinary).await.unwrap().status, 200);
+    let response = admin.0.get_path("/quorate/v1/counts").await.unwrap();
+    let counts: Value = serde_json::from_slice(&response.body).unwrap();
+    assert_eq!(counts["namespaces"][0]["configs"], 3);
+    assert_eq!(counts["namespaces"][0]["registryDocuments"], 2);
+}
+
 async fn has_service(client: &Client, group: &str, name: &str) -> bool {
     let path = format!("/nacos/v3/admin/ns/service?groupName={group}&serviceName={name}");
     client.get_path(&path).await.unwrap().status == 200

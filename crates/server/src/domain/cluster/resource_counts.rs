@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::capacity::Tenant;
 use quorate_core::key::NamespaceId;
+use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,9 @@ use crate::domain::discovery::search;
 use crate::domain::discovery::serving::ServingScan;
 use crate::domain::discovery::state::Naming;
 use crate::domain::namespace;
+use crate::domain::operation::config_kind::ConfigKind;
+use crate::domain::operation::key_ranges::{ANY, KeyRanges};
+use crate::domain::operation::registry_document::RegistryDocument;
 use crate::domain::operation::scan_cancellation::Cancellation;
 use crate::domain::service_records;
 
@@ -23,6 +27,9 @@ pub struct NamespaceCounts {
     pub id: String,
     pub(crate) name: String,
     pub(crate) configs: usize,
+    /// How many of the configurations store MCP servers and agents.
+    #[serde(rename = "registryDocuments")]
+    pub(crate) registry_documents: usize,
     pub(crate) services: usize,
     /// The size that counts against the data quota. Null unless the caller may read all
     /// configurations of the namespace.
@@ -37,6 +44,21 @@ pub(crate) struct Counts {
     pub(crate) services: usize,
     pub(crate) instances: usize,
     pub(crate) healthy_instances: usize,
+}
+
+fn count_registry_documents(
+    state: &State,
+    caller: &Caller,
+    id: &str,
+    cancellation: &Cancellation,
+) -> usize {
+    let Ok(namespace) = NamespaceId::parse(id) else { return 0 };
+    let ranges =
+        RegistryDocument::ALL.map(|it| KeyRanges::new(caller, Some(&namespace), [it.group(), ANY]));
+    let configs = ranges.into_iter().flat_map(|it| it.configs(state));
+    let listed =
+        cancellation.until_canceled(configs).filter(|(key, _)| caller.can_list_masked(key));
+    listed.filter(|(key, entry)| ConfigKind::of(key, &entry.content()).is_registry()).count()
 }
 
 /// Counts everything that the caller may read, in one namespace or in all.
@@ -72,14 +94,16 @@ pub(crate) fn count(
     let count_in = |count_in: &BTreeMap<String, usize>, id: &str| {
         count_in.get(id).copied().unwrap_or_default()
     };
-    let usage = node.store().with_state(|state| state.data_usage().clone());
+    let state = node.store().snapshot();
+    let usage = state.data_usage();
     let row = |(id, name): (String, String)| {
         let configs = count_in(&configs, &id);
+        let registry_documents = count_registry_documents(&state, caller, &id, cancellation);
         let services = count_in(&services_in, &id);
         let all =
             ResourcePath { namespace: &id, group: "*", kind: ResourceKind::Config, name: "*" };
         let bytes = caller.can(&all, Action::Read).then(|| usage.of(&Tenant::namespace(&id)));
-        NamespaceCounts { id, name, configs, services, bytes }
+        NamespaceCounts { id, name, configs, registry_documents, services, bytes }
     };
     counts.namespaces = names.into_iter().map(row).collect();
     counts

@@ -54,6 +54,21 @@ async fn revoke_removes_actions_regardless_of_how_they_were_granted() {
 }
 
 #[tokio::test]
+async fn admin_role_gets_no_native_grant_and_a_stored_one_can_be_deleted() {
+    let guarded = AuthCluster::start(1).await;
+    let grant = ["role", "grant", "ROLE_ADMIN", "dev:*:*", "r"];
+    let error = admin_command(&guarded.cluster, &grant).await.expect_failure();
+    assert!(error.contains("is reserved"), "{error}");
+
+    let path = "/nacos/v3/auth/permission?role=ROLE_ADMIN&resource=dev:*:*&action=r";
+    assert_eq!(guarded.request_as("nacos", "POST", path).await.0, 200);
+    let delete =
+        async || guarded.request_as("nacos", "DELETE", "/nacos/v3/auth/role?role=ROLE_ADMIN").await;
+    assert_eq!(delete().await.0, 200);
+    assert!(delete().await.1.contains("not permitted to delete"));
+}
+
+#[tokio::test]
 async fn likely_typos_in_names_cause_warnings() {
     let guarded = AuthCluster::start(1).await;
     for (line, succeeds, expected_stderr) in [

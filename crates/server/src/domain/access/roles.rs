@@ -65,7 +65,9 @@ pub(crate) async fn unbind(
     role: &str,
     name: Option<&str>,
 ) -> Result<bool, AccessChangeError> {
-    if role == ADMIN_ROLE {
+    // A grant through Nacos's route can store a role of this name, which applies to no user.
+    let is_stored = || transaction.node.store().kv_revision(&role_key(role)).is_some();
+    if role == ADMIN_ROLE && (name.is_some() || !is_stored()) {
         return invalid(format!("role '{ADMIN_ROLE}' is not permitted to delete!"));
     }
     let resource = format!("{role} from {}", name.unwrap_or("all"));

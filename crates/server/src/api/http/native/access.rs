@@ -36,6 +36,7 @@ use crate::codec::form::{Form, FormParams};
 use crate::codec::json_body;
 use crate::domain::access::activity::{CREDENTIAL_USES, DENIALS};
 use crate::domain::access::affected_clients::{self, AffectedClients};
+use crate::domain::access::name_rules::ADMIN_ROLE;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::users::AccessSelection;
 use crate::domain::access::withdrawal::AccessWithdrawal;
@@ -342,6 +343,12 @@ async fn grant(
     role: &str,
     permission: &Permission,
 ) -> Result<Vec<String>, AccessChangeError> {
+    if role == ADMIN_ROLE {
+        return Err(AccessChangeError::Invalid(format!(
+            "role {ADMIN_ROLE} is reserved for administrators, who have every permission; use \
+             another name"
+        )));
+    }
     let resource = &permission.resource;
     if is_unmatchable_ai(resource) {
         return Err(AccessChangeError::Invalid(format!(

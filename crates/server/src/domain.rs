@@ -2,7 +2,7 @@
 //! typed result or an error.
 //!
 //! Each module is a layer. From bottom to top, they are [`operation`], [`events`], [`policy`],
-//! [`integrations`], [`namespace`], [`lock`], [`service_records`], [`clients`], [`discovery`],
+//! [`namespace`], [`integrations`], [`lock`], [`service_records`], [`clients`], [`discovery`],
 //! [`config`], [`rollout`], [`applied_records`], [`plan`], [`ai`], [`access`], [`cluster`] and
 //! [`reports`]. The table in `docs/architecture.md` says what belongs in each.
 

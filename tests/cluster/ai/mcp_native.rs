@@ -62,6 +62,13 @@ async fn diff_and_updates_work_on_every_node() {
     assert_eq!(read(cluster.client(1), &format!("{DIFF}?name=s&to=2")).await, expected);
     let reverse = read(cluster.client(2), &format!("{DIFF}?name=s&from=2")).await;
     assert_eq!([&reverse["impact"], &reverse["tools"][0]["status"]], ["compatible", "added"]);
+    let unchanged: Vec<_> = (0..TOOLS).map(|it| json!({"name": format!("tool{it}")})).collect();
+    for (tools, impact) in [(&unchanged[..], "compatible"), (&unchanged[1..], "breaking")] {
+        let tools = json!({"tools": tools}).to_string();
+        let draft = json!({"name": "s", "version": "3", "tools": tools}).to_string();
+        let diff = body(&client.post_json(DIFF, &draft).await.unwrap());
+        assert_eq!([&diff["from"], &diff["to"], &diff["impact"]], ["1", "3", impact]);
+    }
 
     // Concurrent updates of one document, through all nodes, are all kept.
     let disable = |tool: usize| {

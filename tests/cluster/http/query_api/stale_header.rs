@@ -61,6 +61,7 @@ impl NativeRead {
                 json!({"configs": [config]})
             }
             (_, "/configs/replacement") => json!({"old": "a", "new": "b"}),
+            (_, "/mcp/diff") => json!({"name": "orders", "version": "2"}),
             (_, "/search") => json!({"text": "a"}),
             (_, "/policy/check") => json!({"content": "{}"}),
             (_, "/restore/plan") => json!({"all": true, "revision": 1}),

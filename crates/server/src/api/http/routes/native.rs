@@ -109,6 +109,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     POST Root "/quorate/v1/login/begin" Native call!(oidc_login::begin, LOGIN), PUBLIC;
     POST Root "/quorate/v1/login/end" Native call!(oidc_login::end, LOGIN), PUBLIC;
     GET Root "/quorate/v1/mcp/diff" Native call!(mcp::diff, MCP_QUERY), AI_READ;
+    POST Root "/quorate/v1/mcp/diff" Native call!(mcp::diff_draft, QUERY), AI_READ;
     POST Root "/quorate/v1/mcp/update" Native call!(mcp::update, MCP_UPDATE), AI_WRITE;
     GET Root "/quorate/v1/me" Native call!(me::show, QUERY), AUTHENTICATED;
     GET Root "/quorate/v1/openapi.json" Native call!(openapi::document, BARE_READ), PUBLIC;

@@ -55,6 +55,7 @@ const ADDITIONS: &[ApiFeature] = &[
     ApiFeature::operation("POST", "/quorate/v1/configs/merge"),
     ApiFeature::operation("POST", "/quorate/v1/import"),
     ApiFeature::operation("POST", "/quorate/v1/import/plan"),
+    ApiFeature::operation("POST", "/quorate/v1/mcp/diff"),
     ApiFeature::operation("GET", "/quorate/v1/services/settings"),
     ApiFeature::operation("POST", "/quorate/v1/services/settings"),
     ApiFeature::parameter("GET", "/quorate/v1/clients/keys", "mask"),

@@ -259,7 +259,8 @@ impl McpSpecification {
     }
 }
 
-fn parse_tools(json: &[u8]) -> Result<Bytes, AiError> {
+/// Validates a tool specification, and returns it as it is stored.
+pub(crate) fn parse_tools(json: &[u8]) -> Result<Bytes, AiError> {
     let mut specification = parse_object(TOOLS, json, SPECIFICATION_MEMORY)?;
     check_types(TOOLS, &specification, TOOL_SPECIFICATION_FIELDS)?;
     let tools = specification.get("tools").and_then(Value::as_array);

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use quorate_core::command::WriteSource;
 use quorate_core::key::NamespaceId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::api::http::nacos::config::publish_options::{InvalidOption, freshness};
@@ -21,9 +21,11 @@ use crate::auth::{AiName, Allowed, Read};
 use crate::codec::form::{Form, FormError, FormParams};
 use crate::codec::json_body;
 use crate::domain::ai::changes::{AiWrite, AiWritten, PolicyPath};
-use crate::domain::ai::documents::shortened;
+use crate::domain::ai::documents::{SPECIFICATION_MEMORY, parse_object, shortened};
 use crate::domain::ai::error::AiError;
+use crate::domain::ai::mcp::model::McpDetail;
 use crate::domain::ai::mcp::query;
+use crate::domain::ai::mcp::specification::parse_tools;
 use crate::domain::ai::mcp::update::{self, VersionUpdate};
 use crate::domain::ai::registry::AiRegistry;
 use crate::domain::ai::tool_diff::{ToolsDiff, compare_tools};
@@ -42,6 +44,19 @@ pub(crate) struct VersionDiff {
     to: String,
     #[serde(flatten)]
     diff: ToolsDiff,
+}
+
+/// The tools of a version that is not released yet.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct UnreleasedTools {
+    #[serde(default)]
+    namespace: String,
+    name: String,
+    version: String,
+    /// The tool specification as JSON text. Without it, the version has no tools.
+    tools: Option<String>,
 }
 
 /// Rejects a body that is too large for an update, which also bounds the memory for parsing it.
@@ -122,15 +137,44 @@ fn compare_versions(
 ) -> Result<VersionDiff, AiError> {
     let old = query::get(ai, name, from)?;
     let new = query::get(ai, name, to)?;
-    let [before, after] = [&old, &new].map(|detail| {
-        detail.tools.as_ref().map_or(Ok(Value::Null), |tools| tools.parse().map(Value::Object))
-    });
     Ok(VersionDiff {
         namespace: name.namespace().as_str().to_owned(),
         name: name.name().to_owned(),
-        diff: compare_tools(&before?, &after?),
+        diff: compare_tools(&stored_tools(&old)?, &stored_tools(&new)?),
         from: old.version,
         to: new.version,
+    })
+}
+
+fn stored_tools(detail: &McpDetail) -> Result<Value, AiError> {
+    detail.tools.as_ref().map_or(Ok(Value::Null), |tools| tools.parse().map(Value::Object))
+}
+
+/// Compares the tools of the latest version with those of a version that is not released yet.
+pub(crate) async fn diff_draft(request: NativeRequest) -> NativeResult<Json<VersionDiff>> {
+    let draft: UnreleasedTools =
+        json_body::parse(request.body()).map_err(|error| invalid(&error))?;
+    let name = request.caller().authorize(server_name(&draft.namespace, &draft.name)?)?;
+    let compared = request.app.scan_documents(move |app, _| {
+        compare_draft(&app.ai, &name, draft).map(|diff| ok(&diff)).map_err(ai_failed)
+    });
+    compared.await.map_err(scan_failed)?
+}
+
+fn compare_draft(
+    ai: &AiRegistry,
+    name: &Allowed<Read, AiName>,
+    draft: UnreleasedTools,
+) -> Result<VersionDiff, AiError> {
+    let latest = query::get(ai, name, None)?;
+    let tools = draft.tools.map(|json| parse_tools(json.as_bytes())).transpose()?;
+    let tools = tools.map(|json| parse_object("tools", &json, SPECIFICATION_MEMORY)).transpose()?;
+    Ok(VersionDiff {
+        namespace: name.namespace().as_str().to_owned(),
+        name: name.name().to_owned(),
+        diff: compare_tools(&stored_tools(&latest)?, &tools.map_or(Value::Null, Value::Object)),
+        from: latest.version,
+        to: draft.version,
     })
 }
 
@@ -201,6 +245,18 @@ pub(crate) mod docs {
         .params(Param::consistency())
         .response(200, "The tools that differ, sorted by name")
         .response(404, "The MCP server or a version does not exist")
+    }
+
+    pub(crate) fn diff_draft() -> OperationSpec {
+        OperationSpec::new(
+            Tag::Ai,
+            "diffMcpDraft",
+            "Compare the tools of the latest version with those of an unreleased version",
+        )
+        .body::<UnreleasedTools>()
+        .response(200, "The tools that differ, sorted by name")
+        .response(404, "The MCP server does not exist")
+        .response(413, "The tools are too large")
     }
 
     pub(crate) fn update() -> OperationSpec {

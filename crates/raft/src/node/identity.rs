@@ -214,6 +214,11 @@ impl Identity {
         self.path.with_file_name(format!("{SET_ASIDE_PREFIX}{:016x}", self.node_id))
     }
 
+    /// Returns the data directory.
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.path.parent().map(Path::to_path_buf).unwrap_or_default()
+    }
+
     /// Reads the identity of a data directory, if any, without incrementing the start counter.
     /// Blocking.
     ///

@@ -79,4 +79,9 @@ impl IdentityStore {
     pub(crate) fn set_aside_dir(&self) -> PathBuf {
         self.identity.lock().set_aside_dir()
     }
+
+    /// Returns the data directory.
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.identity.lock().data_dir()
+    }
 }

@@ -1,6 +1,7 @@
 //! The operations of the public handle: writes, consistent reads, membership changes, backups and
 //! consistency checks. Each delegates to the component that implements it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,6 +99,12 @@ impl Node {
     pub fn quota_usage(&self) -> QuotaUsage {
         let NodeContext { peers, replica, .. } = &self.inner.context;
         peers.local.quota.usage(&replica.store.snapshot())
+    }
+
+    /// Returns this node's data directory.
+    #[must_use]
+    pub fn data_dir(&self) -> PathBuf {
+        self.inner.context.identity.data_dir()
     }
 
     /// Returns the cluster's current date: the wall-clock time that most members agree on.

@@ -175,7 +175,7 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             let causes = unhealthy_cause::local_causes(&server.app().naming, &service, &instances);
             UNHEALTHY_CAUSES.encode(&causes)
         }
-        PeerQuery::Progress => PROGRESS.encode(&health::local_progress(node)),
+        PeerQuery::Progress => PROGRESS.encode(&health::local_progress(node).await),
         PeerQuery::LeaderStatus => {
             let is_leader = node.status().role == Role::Leader;
             LEADER_STATUS.encode(&is_leader.then(|| describe(node)))

@@ -44,6 +44,13 @@ async fn status_and_local_reads_work_without_quorum() {
         (lags(&auth_cluster).await == [Some(0); 3]).then_some(())
     })
     .await;
+    let report = auth_cluster.get_json("nacos", survivor, "cluster/replication").await;
+    let size = report["dataBytes"].as_u64().unwrap();
+    assert!(size > 0 && size < report["dataQuotaBytes"].as_u64().unwrap(), "{report}");
+    for node in report["nodes"].as_array().unwrap() {
+        assert!(node["disk"]["usedBytes"].as_u64().unwrap() > 0, "{report}");
+        assert!(node["disk"]["freeBytes"].as_u64().unwrap() > 0, "{report}");
+    }
     auth_cluster.assert_denied("dev", "GET", "/quorate/v1/cluster/replication", FORBIDDEN).await;
     let config = "/v3/console/cs/config?namespaceId=dev&groupName=g&dataId=a&consistency=local";
     let is_stale = async |auth_cluster: &AuthCluster, path: &str| {

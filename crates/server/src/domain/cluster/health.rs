@@ -8,6 +8,7 @@ use quorate_raft::node::status::Status;
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::disk_space::{self, DiskSpace};
 use crate::auth::{Action, Area, Caller};
 use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 
@@ -15,7 +16,7 @@ use crate::domain::operation::peer_query::{PeerMethod, PeerQuery};
 pub(crate) const ALARMS: PeerMethod<(), NodeAlarms> =
     PeerMethod::new(|()| PeerQuery::Alarms, Duration::from_secs(1));
 
-/// Returns a node's position in the Raft log.
+/// Returns a node's position in the Raft log, and its disk space.
 pub(crate) const PROGRESS: PeerMethod<(), NodeProgress> =
     PeerMethod::new(|()| PeerQuery::Progress, Duration::from_secs(1));
 
@@ -241,21 +242,26 @@ pub(crate) async fn alarms_of_all_nodes(node: &Node) -> Vec<NodeAlarms> {
     ALARMS.query_all(node, ()).await.responses
 }
 
-/// A node's position in the Raft log.
+/// A node's position in the Raft log, and its disk space.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NodeProgress {
     node: NodeId,
     commit_index: u64,
     applied_index: u64,
+    /// Release 0.8.0 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    disk: Option<DiskSpace>,
 }
 
-/// Returns this node's position in the Raft log.
-pub(crate) fn local_progress(node: &Node) -> NodeProgress {
+/// Returns this node's position in the Raft log, and its disk space.
+pub(crate) async fn local_progress(node: &Node) -> NodeProgress {
+    let disk = disk_space::measure(node).await;
     let status = node.status();
     NodeProgress {
         node: status.id,
         commit_index: status.commit_index.unwrap_or_default(),
         applied_index: status.applied_index.unwrap_or_default(),
+        disk,
     }
 }
 
@@ -275,6 +281,9 @@ pub(crate) struct MemberLag {
     /// Committed entries that the member has not applied. Null if it did not respond within 1
     /// second.
     lag: Option<u64>,
+    /// Absent if the member did not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disk: Option<DiskSpace>,
 }
 
 /// Returns each member's replication lag. It queries every member for its progress, so that it
@@ -283,9 +292,15 @@ pub(crate) async fn replication_lag(node: &Node) -> Vec<MemberLag> {
     let responses = PROGRESS.query_all(node, ()).await.responses;
     let committed = responses.iter().map(|it| it.commit_index).max().unwrap_or_default();
     let lags = node.members().into_iter().map(|(id, _)| {
-        let applied_index = responses.iter().find(|it| it.node == id).map(|it| it.applied_index);
+        let progress = responses.iter().find(|it| it.node == id);
+        let applied_index = progress.map(|it| it.applied_index);
         let lag = applied_index.map(|applied| committed.saturating_sub(applied));
-        MemberLag { id: format!("{id:016x}"), applied_index, lag }
+        MemberLag {
+            id: format!("{id:016x}"),
+            applied_index,
+            lag,
+            disk: progress.and_then(|it| it.disk),
+        }
     });
     lags.collect()
 }

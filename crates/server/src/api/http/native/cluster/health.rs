@@ -48,15 +48,25 @@ pub(crate) async fn problems(request: NativeRequest) -> NativeResult<Json<Proble
 
 /// The response of `GET /quorate/v1/cluster/replication`.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Replication"))]
 pub(crate) struct ReplicationReport {
     nodes: Vec<MemberLag>,
+    /// Size of the data that counts against the data quota.
+    data_bytes: u64,
+    /// Lowest data quota among the voters.
+    data_quota_bytes: u64,
 }
 
-/// Reports each member's replication lag.
+/// Reports each member's replication lag and disk space, and the size of the replicated data.
 pub(crate) async fn replication(request: NativeRequest) -> NativeResult<Json<ReplicationReport>> {
     let nodes = health::replication_lag(&request.app.node).await;
-    request.reply(&ReplicationReport { nodes })
+    let usage = request.app.node.quota_usage();
+    request.reply(&ReplicationReport {
+        nodes,
+        data_bytes: usage.used_bytes,
+        data_quota_bytes: usage.quota_bytes,
+    })
 }
 
 /// The response of `GET /quorate/v1/series`.
@@ -106,7 +116,7 @@ pub(crate) mod docs {
         OperationSpec::new(
             Tag::Cluster,
             "getReplication",
-            "Get the replication lag of every member",
+            "Get the data size, and the replication lag and disk space of every member",
         )
         .response(200, "One row per member")
     }

@@ -90,3 +90,27 @@ async fn gray_release_waits_only_for_its_clients_also_under_policy() {
         assert_eq!(counts(&response), expected, "{beta_ips} {content}");
     }
 }
+
+#[tokio::test]
+async fn rollback_of_deletion_restarts_gray_release_unless_kept_withdrawn() {
+    let cluster = Cluster::start(1).await;
+    cluster.wait_for_feature_level().await;
+    let client = cluster.client(0);
+    let post = async |path: &str, body: Value| {
+        let path = format!("/quorate/v1/changes{path}");
+        let response = client.post_json(&path, &body.to_string()).await.unwrap();
+        assert_eq!(response.status, 200, "{response:?}");
+        serde_json::from_slice::<Value>(&response.body).unwrap()
+    };
+    publish(client, "", "content=formal").await;
+    publish(client, "127.0.0.1", "content=gray").await;
+    for (keeps, served) in [(false, "gray"), (true, "formal")] {
+        let removal = json!({"changes": [{"remove": {"group": "G", "dataId": "a"}}]});
+        let revision = post("", removal).await["revision"].clone();
+        let dry_run = json!({"revision": revision, "dryRun": true});
+        let planned = post("/rollback?plan=true", dry_run).await;
+        assert_eq!(planned["plan"]["changes"][0]["withdrawnGrayReleases"], json!(["beta"]));
+        post("/rollback", json!({"revision": revision, "keepGrayWithdrawn": keeps})).await;
+        assert_eq!(client.get_path(CONFIG).await.unwrap().text(), served);
+    }
+}

@@ -32,6 +32,7 @@ use crate::domain::config::masking::{
     self, ContentDiff, ContentVersion, DefaultMasking, NamespaceSecrets, RevealAuditor,
     is_rules_key,
 };
+use crate::domain::config::rollback::restarted_releases;
 use crate::domain::config::{resolve_type, stored_metadata};
 use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::error::OperationError;
@@ -100,6 +101,9 @@ pub struct PlannedConfig {
     pub rollouts: Vec<BlockingRollout>,
     /// The names of the active gray releases. They stay active, unless the config is deleted.
     pub gray_releases: Vec<String>,
+    /// In a rollback, the gray releases that the undone deletion withdrew. They become active again,
+    /// except with keepGrayWithdrawn. Needs read permission.
+    pub withdrawn_gray_releases: Vec<String>,
     /// Needs read permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listeners: Option<PlannedListeners>,
@@ -232,11 +236,14 @@ impl<'a> Planner<'a> {
         };
         let releases = self.state.gray_releases(key).filter(|_| self.may_read(key));
         let releases = releases.into_iter().flat_map(GrayReleases::iter).filter(|it| is_listed(it));
+        let withdrawn_gray_releases =
+            if self.may_read(key) { restarted_releases(&self.state, item) } else { Vec::new() };
         PlannedConfig {
             name: key.into(),
             action,
             changed_metadata,
             gray_releases: releases.map(|it| it.name.to_string()).collect(),
+            withdrawn_gray_releases,
             history_id: undone_entry(item),
             ..PlannedConfig::default()
         }

@@ -11,6 +11,7 @@ use quorate_core::command::{
 };
 use quorate_core::content::Md5;
 use quorate_core::model::config::ConfigEntry;
+use quorate_core::model::gray::GrayReleases;
 use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
@@ -90,6 +91,8 @@ pub(crate) struct UndoOptions<'a> {
     pub(crate) force: bool,
     /// Number of the target's configs that the request leaves out.
     pub(crate) skipped: usize,
+    /// Whether the gray releases that an undone deletion withdrew stay withdrawn.
+    pub(crate) keeps_gray_withdrawn: bool,
     pub(crate) source: &'a WriteSource,
 }
 
@@ -114,7 +117,31 @@ pub(crate) async fn build(
         found.push((Arc::clone(record), current.cloned()));
     }
     drop(state);
-    read_inverses(node, found, UndoMode::new(options.target, options.force), options).await
+    let mode = UndoMode::new(options.target, options.force);
+    let mut items = read_inverses(node, found, mode, options).await?;
+    if options.keeps_gray_withdrawn {
+        keep_gray_withdrawn(&node.store().snapshot(), &mut items);
+    }
+    Ok(items)
+}
+
+/// Returns the names of the withdrawn gray releases that a change makes active again.
+pub(crate) fn restarted_releases(state: &State, item: &ChangeItem) -> Vec<String> {
+    let ChangeItem::Publish(publish) = item else { return Vec::new() };
+    let Cause::Rollback { history_id } = publish.cause else { return Vec::new() };
+    let releases = state.gray_releases(&publish.key).into_iter().flat_map(GrayReleases::iter);
+    let withdrawn = releases.filter(|it| it.withdrawn_by == Some(history_id));
+    withdrawn.map(|it| it.name.to_string()).collect()
+}
+
+/// Turns each publish that would restart a gray release into a restore, which restarts none.
+fn keep_gray_withdrawn(state: &State, items: &mut [ChangeItem]) {
+    for item in items {
+        let restarts = !restarted_releases(state, item).is_empty();
+        if restarts && let ChangeItem::Publish(publish) = item {
+            publish.cause = Cause::Restore;
+        }
+    }
 }
 
 /// The changes of a rollback, for its plan.

@@ -343,6 +343,8 @@ pub(crate) struct ActionRequest<'a> {
     pub(crate) source: WriteSource,
     /// Whether an approval lets the rollout complete at its start if it has no listeners.
     pub(crate) skips_steps: bool,
+    /// For a revert, as in [`UndoOptions`].
+    pub(crate) keeps_gray_withdrawn: bool,
 }
 
 /// Authorizes and takes an action. Returns the revision that has its result.
@@ -356,7 +358,7 @@ pub(crate) async fn take_action(
     mode: WriteMode,
     deadline: Instant,
 ) -> Result<Revision, RolloutError> {
-    let &ActionRequest { id, action, caller, ref source, skips_steps } = request;
+    let &ActionRequest { id, action, caller, ref source, skips_steps, .. } = request;
     if skips_steps && action != RolloutAction::Approve {
         return Err(RolloutError::invalid("skipSteps", "applies only to an approval"));
     }
@@ -425,7 +427,7 @@ pub(super) async fn inverse_changes(
     request: &ActionRequest<'_>,
     deadline: Instant,
 ) -> Result<Vec<ChangeItem>, RolloutError> {
-    let &ActionRequest { id, action, caller, ref source, .. } = request;
+    let &ActionRequest { id, action, caller, ref source, keeps_gray_withdrawn, .. } = request;
     let state = node.store().snapshot();
     let context = ActionContext { node, state: &state, caller };
     let stored = context.find(id)?;
@@ -443,7 +445,7 @@ pub(super) async fn inverse_changes(
         id,
         reason: format!("{reason}; publish the previous content as a new change"),
     };
-    let options = UndoOptions { target, force: false, skipped: 0, source };
+    let options = UndoOptions { target, force: false, skipped: 0, keeps_gray_withdrawn, source };
     match rollback::build(node, records, options).await {
         Ok(mut items) => {
             // A staged rollout creates configs at its start, so its last revision lacks them.

@@ -57,6 +57,7 @@ pub(crate) async fn find(
         caller,
         source: WriteSource::default(),
         skips_steps: false,
+        keeps_gray_withdrawn: false,
     };
     let inverse = match inverse_changes(node, &request, deadline).await {
         Ok(inverse) => inverse,

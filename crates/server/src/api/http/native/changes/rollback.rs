@@ -123,8 +123,14 @@ async fn revert_rollout(
     let app = &request.app;
     let caller = request.caller();
     let source = parsed.source.clone();
-    let action =
-        ActionRequest { id, action: RolloutAction::Revert, caller, source, skips_steps: false };
+    let action = ActionRequest {
+        id,
+        action: RolloutAction::Revert,
+        caller,
+        source,
+        skips_steps: false,
+        keeps_gray_withdrawn: parsed.body.keep_gray_withdrawn,
+    };
     let taken = take_action(&app.node, &app.rollouts, &action, parsed.mode, app.deadline()).await;
     let dry_run = parsed.mode == WriteMode::DryRun;
     if !dry_run {

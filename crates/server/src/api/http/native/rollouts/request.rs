@@ -140,7 +140,14 @@ pub(super) fn action<'a>(
     }
     let source = author(caller, ip, reason.as_deref(), user)?;
     Ok(ParsedAction {
-        action: ActionRequest { id, action, caller, source, skips_steps },
+        action: ActionRequest {
+            id,
+            action,
+            caller,
+            source,
+            skips_steps,
+            keeps_gray_withdrawn: false,
+        },
         mode: WriteMode::from_dry_run(is_dry_run),
     })
 }

@@ -65,6 +65,9 @@ pub(super) struct RollbackRequest {
     /// entry shows.
     #[serde(default)]
     force: bool,
+    /// Do not restart the plan's withdrawnGrayReleases. The history records their configs as restored.
+    #[serde(default)]
+    pub(super) keep_gray_withdrawn: bool,
     /// With history and force: fail with 409 unless the config has this revision, or does not exist
     /// if it is 0.
     expected_revision: Option<u64>,
@@ -265,7 +268,13 @@ impl ParsedRollback {
     pub(super) const fn options(&self) -> UndoOptions<'_> {
         // A config's last change has no later one to overwrite, and undoing its creation deletes it.
         let force = self.restores_version() || self.body.force && self.body.config.is_none();
-        UndoOptions { target: self.target, force, skipped: self.skipped, source: &self.source }
+        UndoOptions {
+            target: self.target,
+            force,
+            skipped: self.skipped,
+            keeps_gray_withdrawn: self.body.keep_gray_withdrawn,
+            source: &self.source,
+        }
     }
 
     /// Returns the publishes that redeliver a revision. The caller may write all of them.

@@ -208,3 +208,15 @@ async fn named_configs_are_listed_only_if_visible() {
         assert!(status == 400 && text.contains("GROUP/DATA-ID"), "{query}: {text}");
     }
 }
+
+#[tokio::test]
+async fn tag_filter_ignores_spaces_around_stored_tags() {
+    let auth = start().await;
+    let change = json!({"group": "G", "dataId": "a", "content": "1", "tags": "core, db"});
+    write(&auth, "nacos", &[json!({"publish": change})]).await;
+    for (tag, total) in [("core", 1), ("db", 1), ("d", 0)] {
+        let found =
+            auth.get_json("nacos", 0, &format!("configs?namespace=public&tags={tag}")).await;
+        assert_eq!(found["total"], total, "{tag}");
+    }
+}

@@ -117,8 +117,9 @@ impl ConfigFilter {
             return true;
         }
         let detail = entry.detail();
-        let has =
-            |requested: &TextMatcher| detail.tags.split(',').any(|tag| requested.matches(tag));
+        // A list such as "core, db" is stored as it was sent.
+        let stored = || detail.tags.split(',').flat_map(|tag| [tag, tag.trim()]);
+        let has = |requested: &TextMatcher| stored().any(|tag| requested.matches(tag));
         app.matches(&detail.app) && (tags.is_empty() || tags.iter().any(has))
     }
 }

@@ -7,6 +7,7 @@
 //! - [`applicable`]: the part of a policy that concerns one caller.
 //! - [`enforce`]: the check that every config write passes.
 //! - [`freeze_end`]: the check of a new version of a policy.
+//! - [`freeze_scope`]: the configs that a freeze blocks.
 //! - [`ended_periods`]: the periods of weekly freezes that were ended early.
 //! - [`emergency`]: the audited bypass.
 //! - [`dubbo_exemption`]: the writes of Dubbo that a policy can allow.
@@ -20,6 +21,7 @@ pub(crate) mod enforce;
 pub mod fields;
 pub(crate) mod freeze;
 pub(crate) mod freeze_end;
+pub(crate) mod freeze_scope;
 pub mod parser;
 pub(crate) mod stored;
 pub mod strategy;

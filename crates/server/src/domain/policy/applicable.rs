@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use quorate_core::key::GroupKey;
+use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::document::PolicyRule;
 use super::fields::parse_json;
+use super::freeze_scope::FreezeScope;
 use super::stored::NamespacePolicy;
 use crate::auth::{Action, Caller, ResourceKind};
 use crate::codec::glob::{matches, overlap};
@@ -38,6 +41,21 @@ impl ApplicablePolicy {
         let stored = entry.and_then(|entry| parse_json(&entry.content()).ok());
         let freezes = stored.as_ref().and_then(|it| it.get("freezes")?.as_array());
         Self { rules, freezes: freezes.cloned().unwrap_or_default() }
+    }
+
+    /// Returns the scope of the freezes. It has only the applicable rules, unless the caller may read
+    /// the policy.
+    pub(crate) fn freeze_scope(
+        &self,
+        policy: &NamespacePolicy,
+        namespace: &str,
+        caller: &Caller,
+    ) -> FreezeScope {
+        let Ok(document) = policy.document() else { return FreezeScope::new(&[], false) };
+        let may_read = GroupKey::parse(namespace, POLICY_GROUP, POLICY_DATA_ID)
+            .is_ok_and(|key| caller.can(&key, Action::Read));
+        let rules = if may_read { &document.rules } else { &self.rules };
+        FreezeScope::new(rules, document.exempts_dubbo())
     }
 }
 

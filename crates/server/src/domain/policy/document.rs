@@ -51,7 +51,7 @@ impl PolicyRule {
 
     /// Returns whether this rule matches every config that `other` matches. Matching the other
     /// pattern as text is sufficient, because only a `*` can match its `*`.
-    fn covers(&self, other: &Self) -> bool {
+    pub(super) fn covers(&self, other: &Self) -> bool {
         matches(&self.group, &other.group) && matches(&self.data_id, &other.data_id)
     }
 }

@@ -19,6 +19,7 @@ use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::dubbo_exemption::check_level;
 use crate::domain::policy::ended_periods::FreezePeriod;
 use crate::domain::policy::freeze_end;
+use crate::domain::policy::freeze_scope::FreezeScope;
 use crate::domain::policy::parser::parse_new;
 use crate::domain::policy::stored::{NamespacePolicy, Protection};
 use crate::domain::policy::strategy::Strategy;
@@ -51,6 +52,9 @@ pub(crate) struct PolicyReport<'a> {
     key: Option<ProtectionReport<'a>>,
     /// The part of the policy that concerns the caller. Null if the request names a config.
     applicable: Option<ApplicablePolicy>,
+    /// The configs that a freeze blocks. Without permission to read the policy, it has only the
+    /// applicable rules. Null if the request names a config.
+    freeze_scope: Option<FreezeScope>,
 }
 
 #[derive(Serialize)]
@@ -110,6 +114,7 @@ impl<'a> PolicyReport<'a> {
             }
         });
         let strategies = policy.document().into_iter().flat_map(|it| &it.strategies);
+        let applicable = key.is_none().then(|| ApplicablePolicy::new(snapshot, namespace, caller));
         Self {
             namespace,
             exists: policy.revision().is_some(),
@@ -120,7 +125,8 @@ impl<'a> PolicyReport<'a> {
             strategies: strategies.map(|(name, strategy)| (name.as_str(), strategy)).collect(),
             policy_approvals: policy.document().map_or(0, PolicyDocument::max_approvals),
             can_bypass: caller.administers(namespace),
-            applicable: key.is_none().then(|| ApplicablePolicy::new(snapshot, namespace, caller)),
+            freeze_scope: applicable.as_ref().map(|it| it.freeze_scope(policy, namespace, caller)),
+            applicable,
             key,
         }
     }

@@ -14,6 +14,7 @@ mod invalid_policies;
 mod lagging_follower;
 mod masked_addresses;
 pub(crate) mod one_path;
+mod outlook;
 mod plan;
 mod proposals;
 mod rejected_before;

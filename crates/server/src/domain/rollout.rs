@@ -14,6 +14,7 @@
 //!   that a change of access or of a policy would affect.
 //! - [`proposal`]: the changes to the group `QUORATE` that a user without `a` may request.
 //! - [`client_addresses`], [`address_phrase`]: the addresses that a masked reader does not see.
+//! - [`outlook`]: the predictions about a pending rollout.
 //! - [`origin`]: the rollout that made a change in the history.
 //! - [`undo`]: the rollout whose revert can stand in for a rollback.
 //! - [`unfreeze`]: the early end of a freeze, which may need approval.
@@ -38,6 +39,7 @@ mod fleet;
 pub(crate) mod gates;
 pub(crate) mod open;
 pub(crate) mod origin;
+pub(crate) mod outlook;
 pub mod progress;
 pub(crate) mod proposal;
 pub mod query;

@@ -8,6 +8,7 @@ use crate::domain::policy::strategy::Strategy;
 use crate::domain::rollout::actions::RolloutAction;
 use crate::domain::rollout::decision::WaitReason;
 use crate::domain::rollout::gates::report::{ClientsByVersion, GateResult};
+use crate::domain::rollout::outlook::StartObstacle;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query::MetadataChange;
 use crate::domain::rollout::record::{
@@ -109,10 +110,20 @@ pub struct RolloutChangeView {
 
 /// The reason a pending rollout has not started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RolloutWait {
     pub(crate) code: WaitReason,
     pub message: String,
+    /// Present if the rollout would end as conflicted instead of starting. Validation is not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) obstacle: Option<StartObstacle>,
+    /// End of the freeze that applies at the earliest start, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) frozen_until: Option<u64>,
+    /// The code after the caller's approval. Only in GET /rollouts/{id}, if the caller can approve.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) after_approval: Option<WaitReason>,
 }
 
 /// The response of `GET /quorate/v1/configs/rollouts`.

@@ -188,7 +188,7 @@ impl<'c> ActionContext<'c> {
     }
 
     /// Returns the update that an action makes, or `None` if it has already been made.
-    fn plan<'a>(
+    pub(super) fn plan<'a>(
         self,
         action: RolloutAction,
         stored: &'a StoredRollout,

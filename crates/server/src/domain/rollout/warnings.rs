@@ -7,16 +7,15 @@ use quorate_core::command::ChangeItem;
 use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
 
-use super::affected;
 use super::progress::RolloutState;
 use super::proposal::PROPOSAL_NOTICE;
 use super::record::Rollout;
 use super::storage::{self, RolloutPhase, StoredRollout};
+use super::{affected, outlook};
 use crate::auth::{Action, Caller, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::listener_clients;
 use crate::domain::events::retention::namespace_of;
-use crate::domain::policy::stored::NamespacePolicy;
 use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::policy::strategy::step::OnUnknown;
 use crate::domain::policy::strategy::timing::RolloutTiming;
@@ -190,8 +189,7 @@ async fn name_if_unheard(node: &Node, caller: &Caller, key: &GroupKey) -> Option
 fn delayed_by_freeze(node: &Node, rollout: &Rollout) -> Option<String> {
     let now = node.date().0;
     let scheduled = rollout.not_before.filter(|time| *time > now);
-    let policy = NamespacePolicy::current(node, &rollout.namespace);
-    let until = policy.freeze(&rollout.keys(), scheduled.unwrap_or(now)).ok()??.until_ms;
+    let until = outlook::frozen_until(&node.store().snapshot(), rollout, now)?;
     let cause = if scheduled.is_some() {
         "the scheduled time is in a freeze"
     } else {

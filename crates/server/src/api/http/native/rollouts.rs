@@ -34,7 +34,7 @@ use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
 use crate::domain::rollout::open::{self, OpenChange};
 use crate::domain::rollout::storage::StoredRollout;
-use crate::domain::rollout::{client_addresses, query, recovery, warnings};
+use crate::domain::rollout::{client_addresses, outlook, query, recovery, warnings};
 
 /// Returns the response for a failed operation on a rollout.
 pub(super) fn rollout_error(error: &RolloutError) -> EarlyResponse {
@@ -274,6 +274,9 @@ pub(crate) async fn show(request: NativeRequest) -> NativeResult<Json<RolloutVie
     let stored = context.find(id)?;
     let warnings = warnings::for_reviewer(&app.node, &caller, id);
     let mut view = RolloutView { redelivery, warnings, ..view::detail(context, &stored) };
+    if let Some(waiting) = &mut view.waiting {
+        waiting.after_approval = outlook::after_approval(context, &stored);
+    }
     if live.step == stored.rollout.progress.step && !view.state.has_ended() {
         view.gates = client_addresses::gates_shown_to(&caller, &stored.rollout, live.gates);
         view.clients = live.clients;

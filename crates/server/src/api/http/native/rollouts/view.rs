@@ -7,23 +7,19 @@ use crate::domain::config::masking::{
     self, ContentDiff, DefaultMasking, NamespaceSecrets, RevealAuditor,
 };
 use crate::domain::operation::page_timer::PageTimer;
-use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::rollout::access::{
     counted_approvals, is_author_permitted, is_author_removed, lacks_administrator,
 };
 use crate::domain::rollout::actions::ActionContext;
 use crate::domain::rollout::client_addresses;
-use crate::domain::rollout::decision::{StartDecision, WaitReason};
-use crate::domain::rollout::decision_context::{
-    key_conflict, outdated_reason, required_approvals, start_decision,
-};
+use crate::domain::rollout::decision::WaitReason;
+use crate::domain::rollout::decision_context::{key_conflict, outdated_reason, required_approvals};
 use crate::domain::rollout::error::RolloutError;
+use crate::domain::rollout::outlook;
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::proposal::PROPOSAL_NOTICE;
 use crate::domain::rollout::query;
-use crate::domain::rollout::record::{
-    Approval, PlannedChange, Rollout, RolloutWaiver, UserAndTime,
-};
+use crate::domain::rollout::record::{Approval, PlannedChange, Rollout, UserAndTime};
 use crate::domain::rollout::storage::StoredRollout;
 
 /// The total size of the diffs in one response after which no further diff is included.
@@ -87,13 +83,7 @@ pub(super) fn detail(context: ActionContext<'_>, stored: &StoredRollout) -> Roll
 }
 
 fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> RolloutWait {
-    let has_external_gates = rollout.strategy.gates.iter().any(GateSpec::is_external)
-        && !rollout.waivers.contains(&RolloutWaiver::FirstCheck);
-    let code = match start_decision(context.node, context.state, rollout) {
-        StartDecision::Wait(reason) => reason,
-        StartDecision::Start if has_external_gates => WaitReason::Gates,
-        StartDecision::Start | StartDecision::Expire => WaitReason::Starting,
-    };
+    let code = outlook::wait_reason(context.node, context.state, rollout);
     let mut message = match code {
         WaitReason::Restored => {
             "The cluster was restored from a backup. Resume or abort the rollout.".to_owned()
@@ -132,7 +122,13 @@ fn waiting(context: ActionContext<'_>, rollout: &Rollout, approvals: u32) -> Rol
     } else if !is_author_permitted(context.state, rollout) {
         message += " The rollout will not start unless its author's access is restored.";
     }
-    RolloutWait { code, message }
+    RolloutWait {
+        code,
+        message,
+        obstacle: outlook::obstacle(context.state, rollout),
+        frozen_until: outlook::frozen_until(context.state, rollout, context.node.date().0),
+        after_approval: None,
+    }
 }
 
 /// The diffs that a view has so far. They take several turns, so that other requests get the parser.

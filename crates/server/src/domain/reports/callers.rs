@@ -86,7 +86,8 @@ pub(crate) fn instance_addresses(
     service: &ServiceKey,
 ) -> BTreeSet<String> {
     let selection = ClientSelection::Name(service.name().to_owned());
-    let mut all = ClientSelector::new(sources, &selection).channel_addresses();
+    let selector = ClientSelector::new(sources, &selection).within(service.namespace());
+    let mut all = selector.channel_addresses();
     let listed = service_records::snapshot(sources.node, service).instances;
     all.extend(listed.iter().map(|it| ip::canonical(&it.ip).into_owned()));
     all
@@ -117,10 +118,15 @@ pub(crate) fn local_callers(
     let publishers = node.naming().publishers(service);
     let own: HashSet<_> = publishers.iter().map(|(client, _)| client.as_str()).collect();
     let mut dependencies = BTreeMap::new();
-    let probe = NameProbe::new(own.iter().copied().chain([service.name()]));
-    usage.services.visit_selected(
+    let instances = NameProbe::new(own.iter().copied().chain([service.as_str()]));
+    let namesakes = NameProbe::new([service.name()]);
+    let namespace = namespace_hash(service.namespace());
+    usage.services.visit_items(
         0,
-        |_, it| probe.may_match(it),
+        |_, target, readers| {
+            instances.may_match(readers)
+                || target.namespace == namespace && namesakes.may_match(readers)
+        },
         |target, read| {
             if own.contains(&*read.connection) || belongs_to(read, service, target) {
                 let latest = dependencies.entry(target.clone()).or_insert(0);

@@ -61,6 +61,8 @@ pub(crate) struct ClientSelector<'a> {
     created: Vec<[String; 2]>,
     /// Whether each namespace that has been seen is selected, by its hash.
     namespaces: RefCell<HashMap<u64, bool, FastHash>>,
+    /// The hash of the namespace that a channel which is selected by name must use.
+    within: Option<u64>,
 }
 
 impl<'a> ClientSelector<'a> {
@@ -109,7 +111,13 @@ impl<'a> ClientSelector<'a> {
             missing,
             created,
             namespaces,
+            within: None,
         }
+    }
+
+    /// Limits a selection by name to the channels that may use a namespace.
+    pub(crate) fn within(self, namespace: &str) -> Self {
+        Self { within: Some(namespace_hash(namespace)), ..self }
     }
 
     const fn is_by_namespace(&self) -> bool {
@@ -185,7 +193,8 @@ impl<'a> ClientSelector<'a> {
     fn may_have_channel(&self, signature: &ChannelSignature) -> bool {
         let has_name = |probe: &NameProbe| probe.may_match(&signature.names);
         if !self.is_by_namespace() {
-            return has_name(&self.probe);
+            let is_within = self.within.is_none_or(|it| signature.may_use(|hash| hash == it));
+            return is_within && has_name(&self.probe);
         }
         signature.may_use(|hash| {
             self.namespaces.borrow().get(&hash) != Some(&false)

@@ -186,7 +186,7 @@ impl ClientRead {
             names.add(&self.client.application);
             names.add(&self.connection);
         }
-        self.services.iter().for_each(|service| names.add(service.name()));
+        self.services.iter().for_each(|service| names.add(service.as_str()));
     }
 
     /// Estimates the memory use. The estimate never changes, so it leaves out what

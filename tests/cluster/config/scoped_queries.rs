@@ -216,7 +216,7 @@ async fn tag_filter_ignores_spaces_around_stored_tags() {
     write(&auth, "nacos", &[json!({"publish": change})]).await;
     for (tag, total) in [("core", 1), ("db", 1), ("d", 0)] {
         let found =
-            auth.get_json("nacos", 0, &format!("configs?namespace=public&tags={tag}")).await;
+            get(&auth, auth.token("nacos"), &format!("configs?namespace=public&tags={tag}")).await;
         assert_eq!(found["total"], total, "{tag}");
     }
 }

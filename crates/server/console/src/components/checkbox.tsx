@@ -24,11 +24,12 @@ interface CheckboxGroupProps<T> {
   named?: (value: T) => string;
   selected: readonly T[];
   hint?: string | undefined;
+  error?: string | undefined;
   onChange: (selected: T[]) => void;
 }
 
 export function CheckboxGroup<T extends string>(props: CheckboxGroupProps<T>): JSX.Element {
-  const { label, values, named = String, selected, hint, onChange } = props;
+  const { label, values, named = String, selected, hint, error, onChange } = props;
   return (
     <fieldset class="field">
       <legend>{label}</legend>
@@ -44,7 +45,7 @@ export function CheckboxGroup<T extends string>(props: CheckboxGroupProps<T>): J
           />
         ))}
       </div>
-      {hint !== undefined && <small>{hint}</small>}
+      {(error ?? hint) !== undefined && <small class={error && "error"}>{error ?? hint}</small>}
     </fieldset>
   );
 }

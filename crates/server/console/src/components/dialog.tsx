@@ -5,7 +5,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 
 import { errorMessage } from "../api/client.ts";
-import { t } from "../i18n.ts";
+import { formatList, t } from "../i18n.ts";
 import { discardQuestion, useUnsavedEdits } from "../unsaved_edits.ts";
 import { type Fact, Facts } from "./facts.tsx";
 import { Icon } from "./icon.tsx";
@@ -104,6 +104,8 @@ export interface FormDialogProps {
   isWide?: boolean;
   isDangerous?: boolean;
   isReady?: boolean;
+  /** The label of each required field that is empty. They disable the submit button, and are named beside it. */
+  missing?: (string | false)[];
   /** A second button, which submits the dialog in another way. */
   otherAction?: { label: string; isReady: boolean; onDone: () => Promise<void> } | undefined;
   /** Runs before `onDone`. If it returns false, `onDone` does not run and the dialog stays open. */
@@ -120,6 +122,7 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState("");
   const { otherAction } = props;
+  const missing = (props.missing ?? []).filter((it) => it !== false);
   const run = async (act: () => Promise<void>): Promise<void> => {
     if (props.confirm !== undefined && !(await props.confirm())) return setBusy(false);
     await act();
@@ -149,6 +152,7 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
           </p>
         )}
         <footer>
+          {missing.length > 0 && <small class="muted">{t("stillRequired", { names: formatList(missing) })}</small>}
           <button type="button" class="button" onClick={onClose}>
             {t("cancel")}
           </button>
@@ -165,7 +169,7 @@ export function FormDialog(props: FormDialogProps): JSX.Element {
           <button
             type="submit"
             class={isDangerous ? "button danger" : "button primary"}
-            disabled={isBusy || !isReady}
+            disabled={isBusy || !isReady || missing.length > 0}
             // The second click of a double click would accept a confirmation that the first one has opened.
             onClick={(event) => event.detail > 1 && event.preventDefault()}
           >

@@ -27,6 +27,8 @@ export const COMMON = {
   navBreadcrumb: ["Breadcrumb", "当前位置"],
   navTabs: ["Sections", "页签"],
   help: ["Help", "帮助"],
+  stillRequired: ["Required: {names}", "还需填写：{names}"],
+  correctMarkedField: ["Correct the marked field.", "请修正标出的字段。"],
   actionsFor: ["Actions for {name}", "{name} 的操作"],
   copyToClipboard: ["Copy", "复制"],
   copiedToClipboard: ["Copied", "已复制"],

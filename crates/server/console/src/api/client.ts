@@ -183,6 +183,7 @@ async function toApiError(response: Response, method: Method, route: string, opt
     return new ApiError(status, 0, t("errorUnknownRoute", { route }));
   }
   const details = Object.fromEntries(new URLSearchParams(headers.get("Quorate-Error-Details") ?? ""));
+  if (code === "invalid_credentials" && headers.has("Quorate-Denied")) details["kind"] = "blocked";
   const message =
     code === "permission_denied"
       ? deniedMessage(details, { method, path: route, params: options.params ?? {}, json: options.json })

@@ -1,6 +1,6 @@
 // The server's stable error codes and their translation. See docs/reference/error-codes.md.
 
-import { formatDateTime, type MessageKey, t, translateServerText } from "../i18n.ts";
+import { formatDateTime, type MessageKey, t, translateCode } from "../i18n.ts";
 import { explainSyntaxError } from "./diagnostics.ts";
 
 export type ErrorCode =
@@ -92,6 +92,7 @@ const MESSAGES: Record<ErrorCode, MessageKey> = {
 
 /** More specific messages, by code and the detail `kind` or `limit`. */
 const VARIANTS: Record<string, MessageKey> = {
+  "invalid_credentials blocked": "loginBlocked",
   "not_found user": "errorUserNotFound",
   "not_found namespace": "errorNamespaceNotFound",
   "not_found service": "errorServiceNotFound",
@@ -124,7 +125,7 @@ const VARIANTS: Record<string, MessageKey> = {
 /** Returns the message for an error code, or the server's text if the code is unknown or a detail is missing. */
 export function translateError(code: ErrorCode | "", details: Record<string, string>, reason: string): string {
   if (code === "" || !Object.hasOwn(MESSAGES, code)) return reason;
-  if (details["kind"] === "integration") return translateServerText(reason, `integrationField_${details["field"]}`);
+  if (details["kind"] === "integration") return translateCode(`integrationField_${details["field"]}`, reason);
   const isSyntax = code === "invalid_content" && "line" in details;
   const variant = isSyntax ? "errorSyntax" : VARIANTS[`${code} ${details["kind"] ?? details["limit"] ?? ""}`];
   const key = variant ?? MESSAGES[code];

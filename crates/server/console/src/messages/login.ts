@@ -13,6 +13,10 @@ export const LOGIN = {
   user: ["User", "用户"],
   loginUsername: ["Username", "用户名"],
   password: ["Password", "密码"],
+  loginBlocked: [
+    "Too many wrong passwords. Logins of this user from your address are blocked for up to 10 minutes.",
+    "密码错误次数过多，该用户从此地址的登录已被阻止，最长 10 分钟。",
+  ],
   sessionEnded: ["Your session has ended. Log in again to continue.", "登录已失效，请重新登录后继续。"],
   logInAt: ["Log in with {name}", "使用 {name} 登录"],
   orPassword: ["or", "或"],

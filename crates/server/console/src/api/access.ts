@@ -14,6 +14,8 @@ export type Role = Access["roles"][number];
 export const ANONYMOUS_ROLE = "anonymous";
 /** The built-in role of DNS queries. */
 export const DNS_ROLE = "dns";
+/** Nacos's name for the administrators, which is not a role that can have permissions. */
+export const ADMIN_ROLE = "ROLE_ADMIN";
 
 export type ApiToken = Access["tokens"][number];
 

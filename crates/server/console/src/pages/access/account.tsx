@@ -48,13 +48,17 @@ function Password({ onClose }: { onClose: () => void }): JSX.Element {
     showToast(withOverlapEnd(t("passwordChanged"), overlap ?? "none"));
   };
   const error = passwordError(first, user.value);
-  const isReady = error === undefined && first === confirmation && (!isAdmin || overlap !== undefined);
   return (
     <>
       <FormDialog
         title={t("changePassword")}
         action={t("save")}
-        isReady={isReady}
+        missing={[
+          first === "" && t("newPassword"),
+          confirmation === "" && t("repeatPassword"),
+          isAdmin && overlap === undefined && t("overlapLegend"),
+        ]}
+        isReady={error === undefined && !differ}
         confirm={overlap === "none" ? confirm : undefined}
         onDone={change}
         onClose={onClose}

@@ -22,9 +22,11 @@ export interface AccessDialogProps extends AccessProps {
 
 const MAX_NAME_LENGTH = 64;
 
-/** Returns why the server would reject a user or role name. */
-export const nameError = (name: string): string | undefined =>
-  /\s/.test(name) || Array.from(name).length > MAX_NAME_LENGTH ? t("invalidAccessName") : undefined;
+/** Returns why the server would reject the name of a user, a role or an identity provider. */
+export function nameError(name: string, reserved: string[] = []): string | undefined {
+  if (reserved.includes(name)) return t("reservedName", { name });
+  return /[\s\p{Cc}]/u.test(name) || Array.from(name).length > MAX_NAME_LENGTH ? t("invalidAccessName") : undefined;
+}
 
 /** Applies the changes in order, and shows `message` with the server's warnings. Stops at the first failure. */
 export async function applyChanges<Changes extends AccessChange[]>(

@@ -3,14 +3,16 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type AccessChange, ANONYMOUS_ROLE, type User } from "../../api/access.ts";
+import { type AccessChange, ADMIN_ROLE, ANONYMOUS_ROLE, type User } from "../../api/access.ts";
+import { hasErrorCode } from "../../api/client.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
 import { Facts } from "../../components/facts.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { cachedNamespaces, namespaceTitle } from "../../components/namespace.tsx";
-import { formatList, t } from "../../i18n.ts";
+import { useRejection } from "../../hooks/rejection.ts";
+import { formatList, type MessageKey, t } from "../../i18n.ts";
 import { me } from "../../permissions.ts";
 import { type AccessDialogProps, applyChanges, nameError } from "./changes.tsx";
 import { ACTIONS } from "./permissions.tsx";
@@ -28,22 +30,45 @@ function namespaceOption(id: string): string {
   return id === "*" ? t("resourceAllNamespaces") : namespaceTitle(id);
 }
 
-function ResourceFields({
-  form,
-  onChange,
-}: {
+/** The server accepts no resource with the syntax of a regular expression. */
+const REGEX_SYNTAX = /[()[\]{}+?^$|\\]/;
+
+/** Returns the text fields that the type of resource has, each with its label and error. */
+function textFields(form: ResourceForm) {
+  const { type } = form;
+  const field = (name: "group" | "name" | "custom", label: MessageKey, isKeyPart = false) => {
+    const text = form[name].trim();
+    const isInvalid = REGEX_SYNTAX.test(text) || (isKeyPart && /[\s,，/]/.test(text));
+    return { name, label: t(label), isEmpty: text === "", error: isInvalid ? t("onePatternRule") : undefined };
+  };
+  const group = field("group", "group", true);
+  return {
+    all: [group],
+    config: [group, field("name", "dataId", true)],
+    naming: [group, field("name", "serviceName")],
+    ai: [field("name", "resourceAiName")],
+    lock: [field("name", "lockName")],
+    cluster: [],
+    custom: [field("custom", "resourcePattern")],
+  }[type];
+}
+
+const isNamespaced = ({ type }: ResourceForm): boolean => ["all", "config", "naming", "ai"].includes(type);
+
+interface ResourceFieldsProps {
   form: ResourceForm;
+  /** Why the server has rejected a custom pattern. */
+  patternError: string | undefined;
   onChange: (form: ResourceForm) => void;
-}): JSX.Element {
+}
+
+function ResourceFields({ form, patternError, onChange }: ResourceFieldsProps): JSX.Element {
   const { type } = form;
   const set = (field: "namespace" | "group" | "name" | "custom") => (value: string) =>
     onChange({ ...form, [field]: value });
   const toType = (value: string) => RESOURCE_TYPES.find((it) => it === value) ?? type;
   const toArea = (value: string) => AREAS.find((it) => it === value) ?? form.area;
-  const hasGroup = type === "all" || type === "config" || type === "naming";
-  const isNamespaced = hasGroup || type === "ai";
   const types = RESOURCE_TYPES.filter((it) => it !== "ai" || me.value?.aiRegistry === true);
-  const nameLabel = { config: t("dataId"), naming: t("serviceName"), ai: t("resourceAiName"), lock: t("lockName") };
   return (
     <>
       <SelectField
@@ -53,7 +78,7 @@ function ResourceFields({
         named={(value) => t(`resourceType_${toType(value)}`)}
         onChange={(value) => onChange({ ...form, type: toType(value) })}
       />
-      {isNamespaced && (
+      {isNamespaced(form) && (
         <SelectField
           label={t("namespace")}
           value={form.namespace}
@@ -62,14 +87,18 @@ function ResourceFields({
           onChange={set("namespace")}
         />
       )}
-      {(isNamespaced || type === "lock") && (
+      {type !== "cluster" && (
         <div class="field-row">
-          {hasGroup && (
-            <Field label={t("group")} value={form.group} onInput={set("group")} hint={t("resourceWildcardHint")} />
-          )}
-          {type !== "all" && (
-            <Field label={nameLabel[type]} value={form.name} onInput={set("name")} hint={t("resourceWildcardHint")} />
-          )}
+          {textFields(form).map(({ name, label, error }) => (
+            <Field
+              key={name}
+              label={label}
+              value={form[name]}
+              onInput={set(name)}
+              hint={t(name === "custom" ? "resourceHint" : "resourceWildcardHint")}
+              error={error ?? patternError}
+            />
+          ))}
         </div>
       )}
       {type === "cluster" && (
@@ -80,9 +109,6 @@ function ResourceFields({
           named={(value) => t(`area_${toArea(value)}`)}
           onChange={(value) => onChange({ ...form, area: toArea(value) })}
         />
-      )}
-      {type === "custom" && (
-        <Field label={t("resourcePattern")} value={form.custom} onInput={set("custom")} hint={t("resourceHint")} />
       )}
     </>
   );
@@ -117,8 +143,19 @@ export function GrantDialog({ target, initial, access, onChange, onClose }: Gran
 
   const role = typedRole.trim();
   const resource = buildResource(form);
-  const roleExists = access.roles.some((it) => it.name === role);
-  const roleError = target.kind === "newRole" && roleExists ? t("roleExists", { name: role }) : nameError(role);
+  const storedRole = access.roles.find((it) => it.name === role);
+  const roleExists = storedRole !== undefined;
+  const roleError =
+    target.kind === "newRole" && roleExists ? t("roleExists", { name: role }) : nameError(role, [ADMIN_ROLE]);
+  const fields = textFields(form);
+  const isMisplaced = resource.startsWith("cluster/") && actions.some((it) => it === "v" || it === "m");
+  const allActions = [...actions, ...(storedRole?.permissions.map((it) => it.action) ?? [])].join("");
+  const onlyReviews = actions.includes("v") && !/[rm]/.test(allActions);
+  const rejection = useRejection({ resource });
+  const explain = (error: unknown) => {
+    const isPattern = form.type === "custom" && hasErrorCode(error, "invalid_request");
+    throw isPattern ? rejection.reject("resource", t("resourceInvalid", { format: t("resourceHint") })) : error;
+  };
   const warning = namespaceWarning(resource, cachedNamespaces.value);
   const isAssigning = user !== undefined && !user.roles.includes(role);
   const otherMembers = [...access.users, ...access.issuers].filter(
@@ -127,14 +164,20 @@ export function GrantDialog({ target, initial, access, onChange, onClose }: Gran
   const grant = () => {
     const changes: AccessChange[] = [{ grant: { role, resource, action: actions.join("") } }];
     if (isAssigning) changes.push({ bind: { role, name: user.name } });
-    return applyChanges(changes, t("permissionGranted", { name: role, resource }), onChange);
+    return applyChanges(changes, t("permissionGranted", { name: role, resource }), onChange).catch(explain);
   };
-  const isComplete = role !== "" && roleError === undefined && resource !== "" && actions.length > 0;
+  const isValid = roleError === undefined && !isMisplaced && fields.every((it) => it.error === undefined);
   return (
     <FormDialog
       title={dialogTitle(target)}
       action={t(target.kind === "newRole" ? "create" : "grant")}
-      isReady={isComplete && (warning === undefined || acknowledged === resource)}
+      missing={[
+        role === "" && t("role"),
+        isNamespaced(form) && form.namespace === "" && t("namespace"),
+        ...fields.map((it) => it.isEmpty && it.label),
+        actions.length === 0 && t("permissionActions"),
+      ]}
+      isReady={isValid && (warning === undefined || acknowledged === resource)}
       onDone={grant}
       onClose={onClose}
     >
@@ -149,13 +192,14 @@ export function GrantDialog({ target, initial, access, onChange, onClose }: Gran
           isFirst
         />
       )}
-      <ResourceFields form={form} onChange={setForm} />
+      <ResourceFields form={form} patternError={rejection.errorOf("resource")} onChange={setForm} />
       <CheckboxGroup
         label={t("permissionActions")}
         values={ACTIONS}
         named={(it) => t(`permissionAction_${it}`)}
         selected={actions}
-        hint={t("permissionActionsHint")}
+        hint={t(onlyReviews ? "permissionReviewHint" : "permissionActionsHint")}
+        error={isMisplaced ? t("permissionClusterActions") : undefined}
         onChange={setActions}
       />
       {resource !== "" && <Facts facts={[{ label: t("resource"), value: resource, isCode: true }]} />}

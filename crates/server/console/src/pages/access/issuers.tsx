@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 
 import type { Issuer } from "../../api/access.ts";
+import { errorMessage } from "../../api/client.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
@@ -12,10 +13,11 @@ import { KeyValueEditor, KeyValueTags } from "../../components/key_value_editor.
 import { RowActions } from "../../components/row_actions.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { writeAction } from "../../components/write_controls.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { findInvalidRow, fromRows } from "../../key_values.ts";
 import { redirectUris } from "../../oidc_callback.ts";
-import { type AccessDialogProps, type AccessProps, applyChanges, ConfirmChange } from "./changes.tsx";
+import { type AccessDialogProps, type AccessProps, applyChanges, ConfirmChange, nameError } from "./changes.tsx";
 import { RoleTags } from "./permissions.tsx";
 import { assignableRoles } from "./user_dialogs.tsx";
 
@@ -90,6 +92,14 @@ function RedirectUris({ providerName }: { providerName: string }): JSX.Element {
   );
 }
 
+/** Plain HTTP is safe only within one host. */
+const isProviderUrl = (url: string): boolean =>
+  /^(https:\/\/[^\s/@]+|http:\/\/(localhost|127(\.\d+){3}|\[::1\])(:\d+)?)(\/\S*)?$/i.test(url) && URL.canParse(url);
+
+/** At most 20 scopes, with the characters of RFC 6749, section 3.3. A comma is more likely meant as a separator. */
+const areScopes = (scopes: string[]): boolean =>
+  scopes.length <= 20 && scopes.every((it) => /^[!-~]{1,512}$/.test(it) && !/["\\,]/.test(it));
+
 export function AddProviderDialog({ access, onChange, onClose }: AccessDialogProps): JSX.Element {
   const [typedName, setTypedName] = useState("");
   const [url, setUrl] = useState("");
@@ -103,51 +113,68 @@ export function AddProviderDialog({ access, onChange, onClose }: AccessDialogPro
     claim,
     pattern.trim(),
   ]);
+  const scopeList = scopes.split(/\s+/).filter((it) => it !== "");
+  const rejection = useRejection({ url });
+  const explain = (error: unknown) => {
+    const [, declared] = /declares the issuer "(.*?)"/.exec(errorMessage(error)) ?? [];
+    throw declared === undefined ? error : rejection.reject("url", t("providerUrlMismatch", { url: declared }));
+  };
   const add = () => {
     const issuer = { name, url: url.trim(), audience: audience.trim(), claims, roles };
-    const login = { isForLogin, scopes: scopes.split(/\s+/).filter((it) => it !== "") };
+    const login = { isForLogin, scopes: scopeList };
     return applyChanges(
       [{ addIssuer: { ...issuer, ...(isForLogin && login) } }],
       t("providerAdded", { name }),
       onChange,
-    );
+    ).catch(explain);
   };
   const exists = access.issuers.some((it) => it.name === name);
-  const areClaimsValid = claims.length > 0 && findInvalidRow(claimRows) < 0;
-  const isReady =
-    [name, url, audience].every((it) => it.trim() !== "") && !exists && areClaimsValid && roles.length > 0;
+  const errors = {
+    name: exists ? t("providerExists", { name }) : nameError(name),
+    url: url.trim() === "" || isProviderUrl(url.trim()) ? undefined : t("providerUrlRule"),
+    scopes: !isForLogin || areScopes(scopeList) ? undefined : t("providerScopesRule"),
+  };
+  const audienceLabel = t(isForLogin ? "providerClientId" : "providerAudience");
   const allRoles = assignableRoles(access);
   return (
     <FormDialog
       title={t("addProvider")}
       action={t("create")}
       size="medium"
-      isReady={isReady}
+      missing={[
+        name === "" && t("name"),
+        audience.trim() === "" && audienceLabel,
+        url.trim() === "" && t("providerUrl"),
+        (claims.length === 0 || claims.some(([, pattern]) => pattern === "")) && t("providerClaims"),
+        roles.length === 0 && t("roles"),
+      ]}
+      isReady={Object.values(errors).every((it) => it === undefined) && findInvalidRow(claimRows) < 0}
       onDone={add}
       onClose={onClose}
     >
       <div class="field-row">
-        <Field
-          label={t("name")}
-          value={typedName}
-          onInput={setTypedName}
-          error={exists ? t("providerExists", { name }) : undefined}
-          isRequired
-          isFirst
-        />
-        <Field
-          label={t(isForLogin ? "providerClientId" : "providerAudience")}
-          value={audience}
-          onInput={setAudience}
-          isRequired
-        />
+        <Field label={t("name")} value={typedName} onInput={setTypedName} error={errors.name} isRequired isFirst />
+        <Field label={audienceLabel} value={audience} onInput={setAudience} isRequired />
       </div>
-      <Field label={t("providerUrl")} value={url} onInput={setUrl} hint={t("providerUrlHint")} isRequired />
+      <Field
+        label={t("providerUrl")}
+        value={url}
+        onInput={setUrl}
+        hint={t("providerUrlHint")}
+        error={errors.url ?? rejection.errorOf("url")}
+        isRequired
+      />
       <Checkbox label={t("providerForLogin")} isChecked={isForLogin} onChange={setForLogin} />
       {isForLogin && (
         <>
           <RedirectUris providerName={name} />
-          <Field label={t("providerScopes")} value={scopes} onInput={setScopes} hint={t("providerScopesHint")} />
+          <Field
+            label={t("providerScopes")}
+            value={scopes}
+            onInput={setScopes}
+            hint={t("providerScopesHint")}
+            error={errors.scopes}
+          />
         </>
       )}
       <KeyValueEditor

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Access, ANONYMOUS_ROLE, DNS_ROLE, type Permission, type Role } from "../../api/access.ts";
+import { type Access, ADMIN_ROLE, ANONYMOUS_ROLE, DNS_ROLE, type Permission, type Role } from "../../api/access.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { cachedNamespaces, namespaceName } from "../../components/namespace.tsx";
@@ -95,7 +95,7 @@ export function Roles({ access, onChange }: AccessProps): JSX.Element {
   if (access.roles.length === 0) return <EmptyState icon="users" title={t("noRoles")} text={t("noRolesHint")} />;
   const renderRow = ({ name: role, permissions }: Role) => {
     const actions = [
-      { label: t("addPermission"), onSelect: () => setDialog({ kind: "grant", role }) },
+      { label: t("addPermission"), isHidden: role === ADMIN_ROLE, onSelect: () => setDialog({ kind: "grant", role }) },
       {
         label: t("deleteRole"),
         isDanger: true,

@@ -45,10 +45,16 @@ function CreateTokenDialog({ access, onChange, onClose }: AccessDialogProps): JS
       showSecret({ title: t("tokenCreatedTitle", { name }), usage: t("secretUsage", { name }), secret });
     onChange();
   };
-  const isReady = user !== undefined && isLifetimeValid && roles?.length !== 0;
   return (
     secretDialog ?? (
-      <FormDialog title={t("createToken")} action={t("create")} isReady={isReady} onDone={create} onClose={closeForm}>
+      <FormDialog
+        title={t("createToken")}
+        action={t("create")}
+        missing={[user === undefined && t("user"), roles?.length === 0 && t("roles")]}
+        isReady={isLifetimeValid}
+        onDone={create}
+        onClose={closeForm}
+      >
         <SelectField
           label={t("user")}
           value={name}

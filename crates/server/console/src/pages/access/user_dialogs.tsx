@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type Access, ANONYMOUS_ROLE, changeAccess, DNS_ROLE, type User } from "../../api/access.ts";
+import { type Access, ADMIN_ROLE, ANONYMOUS_ROLE, changeAccess, DNS_ROLE, type User } from "../../api/access.ts";
 import { logIn } from "../../api/session.ts";
 import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
@@ -20,7 +20,9 @@ import { useSecretFlow } from "./secret.tsx";
 
 /** Returns the roles that can be assigned. Built-in roles apply to requests instead of users. */
 export const assignableRoles = ({ roles }: Access): string[] =>
-  roles.map((it) => it.name).filter((it) => it !== ANONYMOUS_ROLE && it !== DNS_ROLE);
+  roles.map((it) => it.name).filter((it) => ![ANONYMOUS_ROLE, DNS_ROLE, ADMIN_ROLE].includes(it));
+
+const RESERVED_USERS = [ANONYMOUS_ROLE, DNS_ROLE, "operator", "cluster-secret"];
 
 /** `null` makes the server generate the password. */
 type NewPassword = string | null;
@@ -66,7 +68,8 @@ export function CreateUserDialog({ access, onChange, onClose }: AccessDialogProp
   const [isAdmin, setAdmin] = useState(false);
   const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
   const name = typedName.trim();
-  const error = access.users.some((it) => it.name === name) ? t("userExists", { name }) : nameError(name);
+  const exists = access.users.some((it) => it.name === name);
+  const error = exists ? t("userExists", { name }) : nameError(name, RESERVED_USERS);
   const create = async () => {
     const { secret } = await changeAccess({ addUser: { name, password, isAdmin } });
     if (secret !== null)
@@ -74,10 +77,16 @@ export function CreateUserDialog({ access, onChange, onClose }: AccessDialogProp
     showToast(t("userCreated", { name }));
     onChange();
   };
-  const isReady = name !== "" && error === undefined && isAcceptable(password, name);
   return (
     secretDialog ?? (
-      <FormDialog title={t("createUser")} action={t("create")} isReady={isReady} onDone={create} onClose={closeForm}>
+      <FormDialog
+        title={t("createUser")}
+        action={t("create")}
+        missing={[name === "" && t("accountName"), password === "" && t("password")]}
+        isReady={error === undefined && isAcceptable(password, name)}
+        onDone={create}
+        onClose={closeForm}
+      >
         <Field label={t("accountName")} value={typedName} onInput={setTypedName} error={error} isRequired isFirst />
         <PasswordFields username={name} password={password} onChange={setPassword} />
         <Checkbox label={t("administratorDetail")} isChecked={isAdmin} onChange={setAdmin} />
@@ -112,7 +121,8 @@ export function ResetPasswordDialog({
           title={t("resetPasswordTitle", { name })}
           action={t("resetPassword")}
           isDangerous
-          isReady={isAcceptable(password, name) && overlap !== undefined}
+          missing={[password === "" && t("password"), overlap === undefined && t("overlapLegend")]}
+          isReady={isAcceptable(password, name)}
           confirm={overlap === "none" ? confirm : undefined}
           onDone={reset}
           onClose={closeForm}

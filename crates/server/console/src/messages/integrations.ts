@@ -24,8 +24,8 @@ export const INTEGRATIONS = {
   endpointAdd: ["Add endpoint", "添加端点"],
   endpointEdit: ["Edit endpoint", "编辑端点"],
   endpointNamespacesHint: [
-    "The namespace IDs that may use it. * matches any characters.",
-    "可使用此端点的命名空间 ID。* 匹配任意字符。",
+    "One namespace ID that may use it. * matches any characters.",
+    "可使用此端点的一个命名空间 ID。* 匹配任意字符。",
   ],
   endpointAuthorization: ["Authorization", "认证"],
   endpointHeader: ["Authorization header (optional)", "Authorization 请求头（可选）"],
@@ -103,6 +103,12 @@ export const INTEGRATIONS = {
   webhookNoLag: ["None", "无"],
   webhookLastDelivery: ["Last delivery", "最近投递"],
   webhookState_active: ["Active", "正常"],
+  webhookState_unmatched: ["Receives no events", "收不到事件"],
+  webhookNoNamespace: [
+    "No namespace matches both the filter {filter} and the endpoint's {allowed}.",
+    "没有同时匹配过滤条件 {filter} 和端点范围 {allowed} 的命名空间。",
+  ],
+  webhookState_undelivered: ["Last event not delivered", "上一个事件未送达"],
   webhookState_failing: ["Failing", "投递失败"],
   webhookState_disabled: ["Disabled by the receiver", "已被接收方停用"],
   webhookState_suspended: ["Suspended after a restore", "集群恢复后已暂停"],
@@ -178,17 +184,9 @@ export const INTEGRATIONS = {
   ],
   integrationField_secret: ["The signing secret is invalid.", "签名密钥无效。"],
   integrationField_types: ["An event type is unknown, or there are too many.", "事件类型未知或数量过多。"],
-  integrationField_namespaces: [
-    "The namespace pattern is empty, is too long or has spaces.",
-    "命名空间不能为空、过长或包含空格。",
-  ],
-  integrationField_namespace: [
-    "The namespace pattern is empty, is too long or has spaces.",
-    "命名空间不能为空、过长或包含空格。",
-  ],
-  integrationField_group: ["The group pattern is empty, is too long or has spaces.", "分组不能为空、过长或包含空格。"],
-  integrationField_dataId: [
-    "The Data ID pattern is empty, is too long or has spaces.",
-    "Data ID 不能为空、过长或包含空格。",
+  integrationField_namespace: ["The endpoint does not allow this namespace.", "该端点不允许此命名空间。"],
+  onePatternRule: [
+    "Enter one name, not a list. Only * is a wildcard.",
+    "只能输入一个名称，不支持列表。通配符仅支持 *。",
   ],
 } as const;

@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { hasErrorCode } from "../../api/client.ts";
 import {
   deleteIntegration,
   type Endpoint,
@@ -20,8 +21,11 @@ import { Checkbox, CheckboxGroup } from "../../components/checkbox.tsx";
 import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
 import type { Fact } from "../../components/facts.tsx";
 import { Field, SelectField, TextAreaField } from "../../components/field.tsx";
+import { cachedNamespaces, namespaceIdHint } from "../../components/namespace.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
+import { me } from "../../permissions.ts";
 import { useSecretFlow } from "../access/secret.tsx";
 
 /** The server's rule for names. */
@@ -31,6 +35,30 @@ const NAME = /^[A-Za-z0-9][\w.-]{0,63}$/;
 function nameError(name: string, existing: { name: string }[]): string | undefined {
   if (existing.some((it) => it.name === name)) return t("integrationNameTaken");
   return name === "" || NAME.test(name) ? undefined : t("integrationNameInvalid");
+}
+
+/** Returns why a pattern would match nothing. The stored pattern is accepted. */
+function patternError(pattern: string, stored: string | undefined): string | undefined {
+  return pattern === stored || /^[^\s,，]{0,512}$/.test(pattern) ? undefined : t("onePatternRule");
+}
+
+/** Like `patternError`, and also recognizes a namespace's display name, or its ID in the wrong case. */
+function namespaceError(pattern: string, stored: string | undefined): string | undefined {
+  const isKnown =
+    Object.hasOwn(me.value?.namespaces ?? {}, pattern) || cachedNamespaces.value.some((it) => it.id === pattern);
+  if (pattern === stored || isKnown) return undefined;
+  return namespaceIdHint(pattern) ?? (/^[\p{L}\p{N}_.:*-]{0,512}$/u.test(pattern) ? undefined : t("onePatternRule"));
+}
+
+/** Like `useRejection`, for the errors in which the server names a field of the request. */
+function useNamedRejection<Name extends string>(inputs: Record<Name, string>) {
+  const { errorOf, reject } = useRejection(inputs);
+  const explain = (error: unknown): never => {
+    if (!hasErrorCode(error, "invalid_request")) throw error;
+    const field = error.details["field"] ?? "";
+    throw Object.hasOwn(inputs, field) ? reject(field as Name, error.message) : error;
+  };
+  return { errorOf, explain };
 }
 
 const nameFacts = (item: { name: string } | undefined): Fact[] =>
@@ -71,6 +99,8 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
   const keepHeaders = canKeepHeaders && wantsStoredHeaders;
   const headers = keepHeaders ? {} : parseHeaders(headerLines);
   const error = item ? undefined : nameError(name, existing);
+  const namespacesError = namespaceError(namespaces.trim(), item?.namespaces);
+  const { errorOf, explain } = useNamedRejection({ url, authorization, headers: headerLines });
   const save = async () => {
     const header = keepAuthorization ? undefined : authorization.trim() || undefined;
     await saveEndpoint(name, {
@@ -80,7 +110,7 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
       keepAuthorization,
       headers: headers ?? {},
       keepHeaders,
-    });
+    }).catch(explain);
     showToast(t("integrationSaved", { name }));
   };
   return (
@@ -88,7 +118,8 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
       title={t(item ? "endpointEdit" : "endpointAdd")}
       action={t("save")}
       facts={nameFacts(item)}
-      isReady={error === undefined && headers !== undefined}
+      missing={[name === "" && t("name"), url.trim() === "" && "URL", namespaces.trim() === "" && t("namespaces")]}
+      isReady={error === undefined && namespacesError === undefined && headers !== undefined}
       onDone={save}
       onClose={onClose}
     >
@@ -98,6 +129,7 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
         value={url}
         placeholder="https://prometheus.example.com"
         hint={item?.url.includes("***") ? t("endpointUrlMasked") : undefined}
+        error={errorOf("url")}
         onInput={setUrl}
         isRequired
       />
@@ -106,6 +138,7 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
         value={namespaces}
         placeholder="prod-*"
         hint={t("endpointNamespacesHint")}
+        error={namespacesError}
         onInput={setNamespaces}
         isRequired
       />
@@ -117,6 +150,7 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
           autocomplete="new-password"
           value={authorization}
           hint={t(item?.hasAuthorization ? "endpointHeaderReplaced" : "endpointHeaderHint")}
+          error={errorOf("authorization")}
           onInput={setAuthorization}
         />
       )}
@@ -134,7 +168,7 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
           placeholder="X-Scope-OrgID: prod"
           rows={2}
           hint={t(names === "" ? "endpointExtraHeadersHint" : "endpointExtraHeadersReplaced")}
-          error={headers === undefined ? t("endpointExtraHeadersInvalid") : undefined}
+          error={headers === undefined ? t("endpointExtraHeadersInvalid") : errorOf("headers")}
           onInput={setHeaderLines}
         />
       )}
@@ -147,6 +181,8 @@ const secretOf = (name: string, secret: string) => ({
   usage: t("webhookSecretUsage"),
   secret,
 });
+
+const KEY_FIELDS = ["namespace", "group", "dataId"] as const;
 
 export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.Element {
   const [existing] = useState(all.webhooks);
@@ -163,6 +199,12 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
   });
   const { secretDialog, showSecret, closeForm } = useSecretFlow(onClose);
   const error = item ? undefined : nameError(name, existing);
+  const keyErrors = {
+    namespace: namespaceError(keys.namespace, item?.namespace),
+    group: patternError(keys.group, item?.group),
+    dataId: patternError(keys.dataId, item?.dataId),
+  };
+  const { errorOf, explain } = useNamedRejection({ secret: botSecret, namespace: `${endpoint} ${keys.namespace}` });
   const save = async () => {
     const secret = await saveWebhook(name, {
       endpoint,
@@ -170,7 +212,7 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
       types,
       ...keys,
       secret: (hasBotSecret && botSecret.trim()) || undefined,
-    });
+    }).catch(explain);
     if (secret) showSecret(secretOf(name, secret));
     else showToast(t("integrationSaved", { name }));
   };
@@ -181,7 +223,8 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
         action={t("save")}
         facts={nameFacts(item)}
         size="medium"
-        isReady={error === undefined}
+        missing={[name === "" && t("name"), ...KEY_FIELDS.map((it) => keys[it] === "" && t(it))]}
+        isReady={[error, ...Object.values(keyErrors)].every((it) => it === undefined)}
         onDone={save}
         onClose={closeForm}
       >
@@ -206,6 +249,7 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
             autocomplete="new-password"
             value={botSecret}
             hint={t(item?.format === format ? "webhookBotSecretKept" : "webhookBotSecretHint")}
+            error={errorOf("secret")}
             onInput={setBotSecret}
           />
         )}
@@ -220,12 +264,13 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
           />
         </div>
         <div class="field-row">
-          {(["namespace", "group", "dataId"] as const).map((field) => (
+          {KEY_FIELDS.map((field) => (
             <Field
               key={field}
               label={t(field)}
               value={keys[field]}
               hint={t(field === "dataId" ? "webhookDataIdHint" : "resourceWildcardHint")}
+              error={keyErrors[field] ?? (field === "namespace" ? errorOf(field) : undefined)}
               isRequired
               onInput={(text) => setKeys({ ...keys, [field]: text.trim() })}
             />

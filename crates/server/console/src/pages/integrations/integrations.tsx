@@ -26,7 +26,21 @@ import { can } from "../../permissions.ts";
 import { DeleteDialog, EndpointDialog, RotateSecretDialog, SkipDialog, WebhookDialog } from "./dialogs.tsx";
 
 const POLL_INTERVAL_MS = 3000;
-const TONES = { active: "good", failing: "bad", disabled: "warn", suspended: "warn" } as const;
+const TONES = {
+  active: "good",
+  unmatched: "warn",
+  undelivered: "warn",
+  failing: "bad",
+  disabled: "warn",
+  suspended: "warn",
+} as const;
+
+/** For the server, a webhook is active as long as it has nothing to retry. */
+function displayedState({ state, hasNoNamespace, lastError }: Webhook): keyof typeof TONES {
+  if (state !== "active") return state;
+  if (hasNoNamespace) return "unmatched";
+  return lastError === null ? "active" : "undelivered";
+}
 
 interface SectionProps {
   all: Integrations;
@@ -62,6 +76,8 @@ async function sendTest(name: string): Promise<void> {
 function WebhookRow({ item, all, open, onClose }: SectionProps & { item: Webhook }): JSX.Element {
   const { name, state, lagSeconds, lastDeliveryTime, lastError } = item;
   const filter = [item.namespace, item.group, item.dataId];
+  const shownState = displayedState(item);
+  const allowed = all.endpoints.find((it) => it.name === item.endpoint)?.namespaces ?? "";
   const isStopped = state === "disabled" || state === "suspended";
   const actions: RowAction[] = [
     {
@@ -102,8 +118,11 @@ function WebhookRow({ item, all, open, onClose }: SectionProps & { item: Webhook
         {filter.some((it) => it !== "*") && <span class="cell-note mono">{filter.join(" / ")}</span>}
       </td>
       <td class="grow">
-        <Status tone={TONES[state]}>{t(`webhookState_${state}`)}</Status>
+        <Status tone={TONES[shownState]}>{t(`webhookState_${shownState}`)}</Status>
         {item.isSecretUnreadable && <Badge tone="bad">{t("secretUnreadable")}</Badge>}
+        {item.hasNoNamespace && (
+          <span class="cell-note">{t("webhookNoNamespace", { filter: item.namespace, allowed })}</span>
+        )}
         {lastError !== null && (
           <span class="cell-note" title={lastError}>
             {explainDeliveryError(lastError, item.lastErrorCause)}

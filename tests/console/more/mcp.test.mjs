@@ -49,7 +49,7 @@ test("a server is created, shows its endpoint and gets a staged version", async 
   assert.ok(await button(form, "Create").isDisabled());
   await field(form, "Tools").fill('{"tools": [{"name": "a", "inputSchema": 1}]}');
   await button(form, "Create").click();
-  await form.getByRole("alert").getByText("tools[0].inputSchema").waitFor();
+  await form.getByText("Missing or invalid: tools[0].inputSchema").waitFor();
   await field(form, "Tools").fill(JSON.stringify({ tools: ORDER_TOOLS[0] }));
   await field(form, "Resources").fill('{"resources": [{"name": "policy", "uri": "shop://policy"}]}');
   await assertAccessible(page);
@@ -221,7 +221,7 @@ test("the diff marks breaking changes, in both languages", async () => {
   await page.getByRole("button", { name: "中文" }).click();
   await search.getByRole("row", { name: /customer 改为可选/ }).waitFor();
   await field(page, "目标版本").selectOption("2.0");
-  await page.getByText("版本 2.0 与 2.0 的工具相同。").waitFor();
+  await page.getByText("没有差异").waitFor();
   await close();
 });
 

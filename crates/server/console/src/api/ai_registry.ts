@@ -1,7 +1,7 @@
 // The parts of the AI registry API that MCP servers and agents share.
 
 import { asObject, asText, type JsonObject, parseExact } from "../json.ts";
-import { requestData, requestNacos } from "./client.ts";
+import { ApiError, requestData, requestNacos } from "./client.ts";
 import type { NacosRoute } from "./schema.ts";
 
 /** Identifies an MCP server or an agent. */
@@ -68,6 +68,14 @@ export class WritePending extends Error {
 /** Throws `WritePending` if the `rollout` field of a response is set. */
 export function checkWritten(rollout: unknown): void {
   if (typeof rollout === "number") throw new WritePending(rollout);
+}
+
+/** Returns the field of a document that the server has found to be missing or of the wrong type. */
+export function rejectedField(error: unknown): { document: string; path: string } | undefined {
+  if (!(error instanceof ApiError) || error.status !== 400) return undefined;
+  const named = /(agentCard|\w+Specification)\.([^\s`]+)|`(remoteServerConfig|frontEndpointConfigList)`/;
+  const [, document = "serverSpecification", inner, path = inner] = named.exec(error.message) ?? [];
+  return path === undefined ? undefined : { document, path };
 }
 
 /** Sends a write to one of Nacos's routes. */

@@ -134,7 +134,8 @@ export async function getMcpServer(key: AiKey, version: string, options: ReadOpt
 }
 
 export interface EndpointSpecification {
-  type: "DIRECT" | "REF";
+  /** `REGISTERED` is the version's own service, without fixed addresses. */
+  type: "DIRECT" | "REF" | "REGISTERED";
   data: Record<string, string>;
 }
 
@@ -207,4 +208,20 @@ export type ToolsDiff = Schemas["McpDiff"];
 export async function diffMcpTools(key: AiKey, from: string, to: string, signal: AbortSignal): Promise<ToolsDiff> {
   const params = { namespace: key.namespace, name: key.name, from, to };
   return await requestJson("GET", "/quorate/v1/mcp/diff", { params, signal });
+}
+
+/** Compares the latest version with the tools of a write that has not been sent yet. */
+export async function diffMcpDraft(
+  { namespace, name }: AiKey,
+  version: string,
+  tools: JsonObject | undefined,
+): Promise<ToolsDiff> {
+  const json = { namespace, name, version, tools: tools && stringifyExact(tools) };
+  return await requestJson("POST", "/quorate/v1/mcp/diff", { json });
+}
+
+/** Returns whether a version's endpoints are the instances of the service that belongs to it. */
+export function hasOwnService({ name, version, specification }: McpServer): boolean {
+  const { groupName, serviceName } = asObject(asObject(specification.server["remoteServerConfig"])["serviceRef"]);
+  return groupName === MCP_ENDPOINTS_GROUP && serviceName === `${name}::${version}`;
 }

@@ -55,6 +55,7 @@ export const AI_REGISTRY = {
     "{name} 已存在。请在其详情页新建版本，或输入其他名称。",
   ],
   aiNotJsonObject: ["Enter a JSON object.", "请输入 JSON 对象。"],
+  aiFieldInvalid: ["Missing or invalid: {path}", "缺失或无效：{path}"],
   aiInvalidJson: ["Invalid JSON: {reason}", "JSON 格式错误：{reason}"],
   aiNumberRounded: [
     "Nothing was saved, because this browser would round the large number in “{name}”. Use a newer browser or the CLI.",
@@ -84,6 +85,7 @@ export const AI_REGISTRY = {
   ],
   aiDeleted: ["Deleted {name}.", "已删除 {name}。"],
 
+  aiChangedFields: ["Changed fields", "变更的字段"],
   aiHide: ["Hide", "隐藏"],
   aiCredentialsHidden: ["Credentials are hidden, also in copied text.", "凭据已隐藏，复制的内容中同样不包含凭据。"],
   aiCredentialsShown: ["Credentials are visible.", "正在显示凭据明文。"],
@@ -104,6 +106,7 @@ export const AI_REGISTRY = {
   agentCreate: ["Create agent", "创建 Agent"],
   agentNameRule: ["Use at most 64 printable characters.", "最多 64 个可打印字符。"],
   agentVersionRule: ["An agent's version cannot contain a colon.", "Agent 的版本号不能包含冒号。"],
+  agentUrlRule: ["Enter a complete URL without spaces.", "请输入完整的 URL，不能包含空格。"],
   agentCard: ["Agent card", "Agent Card"],
   agentCardHint: [
     "The same card as JSON, with all its fields. You can paste a complete card of A2A 0.3 or 1.0.",
@@ -124,6 +127,7 @@ export const AI_REGISTRY = {
   agentTab_skills: ["Skills", "技能"],
   agentTab_endpoints: ["Endpoints", "端点"],
   agentTab_versions: ["Versions", "版本"],
+  agentTab_compare: ["Compare", "版本对比"],
   agentTab_card: ["Agent card", "Agent Card"],
   agentSkills: ["Skills", "技能"],
   agentOneSkill: ["1 skill", "1 个技能"],

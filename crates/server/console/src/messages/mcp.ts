@@ -98,6 +98,7 @@ export const MCP = {
   mcpNameRule: ["Use at most 128 letters, digits and . _ / -", "最多 128 个字符，只能包含字母、数字和 . _ / -"],
   mcpFrontProtocol: ["Client protocol", "客户端协议"],
   mcpPath: ["Path", "访问路径"],
+  mcpPathRule: ["Start with /, and use no spaces.", "须以 / 开头，不能包含空格。"],
   mcpSource: ["Endpoints", "端点来源"],
   mcpSourceNotCopied: [
     "Select a source. The endpoints were not copied, because a new version starts with at most one fixed address.",
@@ -112,12 +113,20 @@ export const MCP = {
   mcpHost: ["Host", "主机"],
   mcpHostRule: ["Enter a host name or an IP address, without a port.", "请输入主机名或 IP 地址，不含端口。"],
   mcpPort: ["Port", "端口"],
+  mcpServiceRule: ["Use no spaces and no @@.", "不能包含空格或 @@。"],
+  mcpGroupRule: ["Use at most 128 letters, digits and . _ : -", "最多 128 个字符，只能包含字母、数字和 . _ : -"],
+  mcpServiceUnknown: ["This service has not registered yet. Check its name.", "该服务尚未注册，请检查名称。"],
   mcpCommand: ["Start command", "启动命令"],
   mcpCommandHint: [
     "JSON with command, args and env, or a complete mcpServers configuration.",
     "包含 command、args 和 env 的 JSON，或完整的 mcpServers 配置。",
   ],
   mcpToolsHint: ["Optional. JSON, such as the result of tools/list.", "可选。JSON 格式，例如 tools/list 的返回结果。"],
+  mcpToolRepeated: ["Two tools are named {name}.", "有两个工具名为 {name}。"],
+  mcpBreakingWrite: [
+    "The changes to {names} can break clients of version {from}. To continue, select {action} again.",
+    "对 {names} 的变更可能与版本 {from} 不兼容。如需继续，请再次点击“{action}”。",
+  ],
   mcpResourcesHint: [
     "Optional. JSON with resources and resourceTemplates.",
     "可选。包含 resources 和 resourceTemplates 的 JSON。",
@@ -132,8 +141,6 @@ export const MCP = {
   mcpFrom: ["From", "源版本"],
   mcpTo: ["To", "目标版本"],
   mcpOneVersion: ["Only one version", "只有一个版本"],
-  mcpOneVersionHint: ["Release another version to compare the tools.", "发布新版本后即可对比工具。"],
-  mcpSameTools: ["Versions {from} and {to} have the same tools.", "版本 {from} 与 {to} 的工具相同。"],
   mcpViewChanges: ["View the changes", "查看变更"],
   mcpDiffCounts: [
     "Tools: {added} added, {removed} removed, {changed} changed.",

@@ -18,6 +18,35 @@ const CAPABILITIES = ["streaming", "pushNotifications"] as const;
 export const showsCredentials = (card: JsonObject): boolean =>
   hasCredentials([card["description"], card["supportedInterfaces"], card["skills"]]);
 
+/** A pasted card of A2A 0.3 has its main interface at the top level. */
+const isLegacy = (card: JsonObject): boolean => "url" in card && asArray(card["supportedInterfaces"]).length === 0;
+
+/** Returns the addresses that the server reads from a card. */
+export const cardInterfaces = (card: JsonObject): JsonObject[] =>
+  isLegacy(card) ? [card, ...asObjects(card["additionalInterfaces"])] : asObjects(card["supportedInterfaces"]);
+
+/** Returns why clients could not use an address. An address that is already stored is accepted. */
+export function urlError(address: JsonObject, stored: JsonObject[]): string | undefined {
+  const url = asText(address["url"]);
+  if (url === "" || stored.some((it) => it["url"] === url)) return undefined;
+  const transport = address["protocolBinding"] ?? address["transport"] ?? address["preferredTransport"];
+  // A gRPC target needs no scheme.
+  const complete = transport === "GRPC" && !url.includes("://") ? `https://${url}` : url;
+  return /^[a-z][\w+.-]*:\/\/\S+$/i.test(complete) && URL.canParse(complete) ? undefined : t("agentUrlRule");
+}
+
+/** Returns the labels of the required fields that a card leaves empty. */
+export function missingCardFields(card: JsonObject): (string | false)[] {
+  const lacks = (items: JsonObject[], ...names: string[]) =>
+    items.some((item) => names.every((name) => asText(item[name]).trim() === ""));
+  const interfaces = cardInterfaces(card);
+  return [
+    (interfaces.length === 0 || lacks(interfaces, "url")) && "URL",
+    lacks([card], "url", "protocolVersion") && lacks(interfaces, "protocolVersion") && t("agentProtocolVersion"),
+    lacks(asObjects(card["skills"]), "id", "name") && t("agentSkillId"),
+  ];
+}
+
 interface PartProps {
   value: JsonObject;
   onChange: (value: JsonObject) => void;
@@ -34,11 +63,22 @@ function bind({ value, onChange }: PartProps) {
   };
 }
 
-function InterfaceFields({ transportField, ...props }: PartProps & { transportField: string }): JSX.Element {
+interface CardProps extends PartProps {
+  /** The addresses of the version that fills the form. */
+  stored: JsonObject[];
+}
+
+function InterfaceFields({ transportField, stored, ...props }: CardProps & { transportField: string }): JSX.Element {
   const { set, text } = bind(props);
   return (
     <>
-      <Field label="URL" placeholder="https://agent.example.com/a2a" {...text("url")} isRequired />
+      <Field
+        label="URL"
+        placeholder="https://agent.example.com/a2a"
+        {...text("url")}
+        error={urlError(props.value, stored)}
+        isRequired
+      />
       <div class="field-row">
         <SelectField
           label={t("agentTransport")}
@@ -69,15 +109,13 @@ function SkillFields(props: PartProps): JSX.Element {
   );
 }
 
-export function AgentCardFields(props: PartProps): JSX.Element {
+export function AgentCardFields(props: CardProps): JSX.Element {
   const { set, text, lines, items } = bind(props);
   const capabilities = asObject(props.value["capabilities"]);
-  // A pasted card of A2A 0.3 has its main interface at the top level.
-  const isLegacy = "url" in props.value && asArray(props.value["supportedInterfaces"]).length === 0;
   return (
     <>
       <TextAreaField label={t("description")} rows={2} {...text("description")} />
-      {isLegacy ? (
+      {isLegacy(props.value) ? (
         <InterfaceFields {...props} transportField="preferredTransport" />
       ) : (
         <ItemsField
@@ -86,7 +124,9 @@ export function AgentCardFields(props: PartProps): JSX.Element {
           newItem={NEW_INTERFACE}
           {...items("supportedInterfaces")}
         >
-          {(value, onChange) => <InterfaceFields value={value} onChange={onChange} transportField="protocolBinding" />}
+          {(value, onChange) => (
+            <InterfaceFields value={value} stored={props.stored} onChange={onChange} transportField="protocolBinding" />
+          )}
         </ItemsField>
       )}
       <div class="checkbox-group" role="group" aria-label={t("agentCapabilities")}>

@@ -22,17 +22,18 @@ import { EmptyState } from "../../components/states.tsx";
 import { writeAction, WriteButton } from "../../components/write_controls.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { asArray, asObject, asObjects, asText, formatJson, type JsonObject } from "../../json.ts";
+import { asArray, asObject, asObjects, asText, formatJson, type JsonObject, omit } from "../../json.ts";
 import { useCan } from "../../permissions.ts";
 import { queryParam } from "../../router.ts";
 import { AgentFormDialog } from "./agent_form.tsx";
+import { Compare, compareActions, diffFields, FieldChanges, NoDifferences, type VersionPair } from "./compare.tsx";
 import { linkFacts } from "./external_link.tsx";
 import { RegistryDetail } from "./registry_detail.tsx";
 import { ENDPOINT_POLL_INTERVAL_MS, REGISTRY_POLL_INTERVAL_MS, useIndexEvents } from "./registry_list.tsx";
 import { Revealable } from "./revealable.tsx";
 import { DeleteDialog, SetLatestDialog, VersionTable } from "./versions.tsx";
 
-const TABS = ["skills", "endpoints", "versions", "card"] as const;
+const TABS = ["skills", "endpoints", "versions", "compare", "card"] as const;
 
 type OpenDialog =
   { kind: "release" } | { kind: "latest"; version: string } | { kind: "delete"; version: string | undefined };
@@ -143,6 +144,25 @@ function Endpoints({ agent }: { agent: Agent }): JSX.Element {
   );
 }
 
+function AgentDiff({ agent, from, to }: VersionPair & { agent: Agent }): JSX.Element {
+  const query = useQuery(
+    async (signal) => {
+      const read = async (version: string) => {
+        const { card, registrationType } = await getAgent(agent, version, { signal });
+        return { registrationType, ...omit(card, ["version"]) };
+      };
+      return diffFields(...(await Promise.all([read(from), read(to)])));
+    },
+    [from, to],
+  );
+  useIndexEvents(AGENT_INDEX_GROUP, query.refetch);
+  return (
+    <LoadState query={query}>
+      {(changes) => (changes.length === 0 ? <NoDifferences /> : <FieldChanges changes={changes} />)}
+    </LoadState>
+  );
+}
+
 function cardFacts({ card, registrationType }: Agent): Fact[] {
   const provider = asObject(card["provider"]);
   const organization = asText(provider["organization"]);
@@ -216,10 +236,12 @@ export function AgentPage({ itemKey }: { itemKey: AiKey }): JSX.Element {
               item={agent}
               detailPage="agent"
               mayWrite={mayWrite}
+              moreActions={(it) => compareActions("agent", agent, it)}
               onSetLatest={(it) => setDialog({ kind: "latest", version: it })}
               onDelete={(it) => setDialog({ kind: "delete", version: it })}
             />
           )}
+          {tab === "compare" && <Compare item={agent}>{(pair) => <AgentDiff agent={agent} {...pair} />}</Compare>}
           {tab === "card" && (
             <Revealable key={agent.version} value={agent.card}>
               {(card) => <Snippet label="agent-card.json" text={formatJson(card)} />}

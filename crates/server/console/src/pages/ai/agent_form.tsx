@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 
-import type { PolicyPath } from "../../api/ai_registry.ts";
+import { type PolicyPath, rejectedField } from "../../api/ai_registry.ts";
 import {
   type Agent,
   createAgent,
@@ -16,10 +16,18 @@ import { Checkbox } from "../../components/checkbox.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { asObjects, asText, formatJson, type JsonObject, omit } from "../../json.ts";
 import { href, navigate } from "../../router.ts";
-import { AgentCardFields, NEW_INTERFACE, showsCredentials } from "./agent_card_fields.tsx";
+import {
+  AgentCardFields,
+  cardInterfaces,
+  missingCardFields,
+  NEW_INTERFACE,
+  showsCredentials,
+  urlError,
+} from "./agent_card_fields.tsx";
 import { JsonField, useJsonInput } from "./json_field.tsx";
 import { newVersionError, versionFacts } from "./versions.tsx";
 import { WriteDialog } from "./write_dialog.tsx";
@@ -68,12 +76,20 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
   const mismatch = (["name", "version"] as const).find((it) => ![{ name, version }[it], ""].includes(pasted[it]));
   const nameError = /^\P{Cc}{0,64}$/u.test(name) ? undefined : t("agentNameRule");
   const versionError = version.includes(":") ? t("agentVersionRule") : newVersionError(version, agent?.versions);
-  const isValid = input.value !== undefined && [mismatch, nameError, versionError].every((it) => it === undefined);
+  const stored = cardInterfaces(base?.card ?? {});
+  const invalidUrl = cardInterfaces(lastValid.current).find((it) => urlError(it, stored) !== undefined);
+  const isValid = [input.error, mismatch, nameError, versionError, invalidUrl].every((it) => it === undefined);
+  const rejection = useRejection({ card: input.text });
+  const cardError = mismatch
+    ? t("agentCardMismatch", { field: mismatch, value: pasted[mismatch], expected: { name, version }[mismatch] })
+    : invalidUrl && t("aiFieldInvalid", { path: "url" });
 
   const save = async (policy: PolicyPath) => {
     const write = { namespace, card: { ...input.value, name, version }, registrationType };
     await (base === undefined ? createAgent(write, policy) : releaseAgentVersion(write, makesLatest, policy)).catch(
       (error: unknown) => {
+        const rejected = rejectedField(error);
+        if (rejected !== undefined) throw rejection.reject("card", t("aiFieldInvalid", rejected));
         if (!isAlreadyExists(error)) throw error;
         throw new Error(base === undefined ? t("aiNameExists", { name }) : t("aiVersionExists", { version }));
       },
@@ -88,7 +104,12 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
       action={t(base === undefined ? "create" : "aiRelease")}
       size="medium"
       facts={base === undefined ? [namespaceFact(namespace)] : versionFacts(base)}
-      isReady={name !== "" && version !== "" && isValid}
+      missing={[
+        name === "" && t("name"),
+        version === "" && t("aiVersion"),
+        ...(input.text.trim() === "" ? [t("agentCard")] : missingCardFields(lastValid.current)),
+      ]}
+      isReady={isValid}
       onDone={save}
       onClose={onClose}
     >
@@ -124,17 +145,18 @@ export function AgentFormDialog({ namespace, agent, onClose }: AgentFormDialogPr
       {base !== undefined && <Checkbox label={t("aiMakeLatest")} isChecked={makesLatest} onChange={setMakesLatest} />}
       {!(input.isHidden && base && showsCredentials(base.card)) && (
         <fieldset class="stack" disabled={input.error !== undefined}>
-          <AgentCardFields value={lastValid.current} onChange={(card) => input.setText(formatJson(card))} />
+          <AgentCardFields
+            value={lastValid.current}
+            stored={stored}
+            onChange={(card) => input.setText(formatJson(card))}
+          />
         </fieldset>
       )}
       <JsonField
         label={t("agentCard")}
         input={input}
         hint={t("agentCardHint")}
-        error={
-          mismatch &&
-          t("agentCardMismatch", { field: mismatch, value: pasted[mismatch], expected: { name, version }[mismatch] })
-        }
+        error={cardError ?? rejection.errorOf("card")}
         rows={6}
       />
     </WriteDialog>

@@ -16,9 +16,10 @@ import { t } from "../../i18n.ts";
 import { asObject, asText, formatJson } from "../../json.ts";
 import { useCan } from "../../permissions.ts";
 import { queryParam } from "../../router.ts";
+import { Compare, compareActions } from "./compare.tsx";
 import { linkFacts } from "./external_link.tsx";
 import { Connection } from "./mcp_connection.tsx";
-import { Compare, compareHref, ImpactWarning, previousVersion } from "./mcp_diff.tsx";
+import { ImpactWarning, McpDiff } from "./mcp_diff.tsx";
 import { McpFormDialog } from "./mcp_form.tsx";
 import { listResources, Resources } from "./mcp_resources.tsx";
 import { listTools, Tools } from "./mcp_tools.tsx";
@@ -165,10 +166,6 @@ export function McpServerPage({ itemKey }: { itemKey: AiKey }): JSX.Element {
       tabs: TABS.map((id) => ({ id, label: t(`mcpTab_${id}`), count: counts[id] })),
     };
   };
-  const compareAction = (server: McpServer) => (to: string) => {
-    const from = previousVersion(server, to);
-    return from === undefined ? [] : [{ label: t("mcpTab_compare"), to: compareHref(server.name, from, to) }];
-  };
   return (
     <RegistryDetail
       itemKey={itemKey}
@@ -189,12 +186,12 @@ export function McpServerPage({ itemKey }: { itemKey: AiKey }): JSX.Element {
               item={server}
               detailPage="mcp-server"
               mayWrite={mayWrite}
-              moreActions={compareAction(server)}
+              moreActions={(it) => compareActions("mcp-server", server, it)}
               onSetLatest={(it) => setDialog({ kind: "latest", version: it })}
               onDelete={(it) => setDialog({ kind: "delete", version: it })}
             />
           )}
-          {tab === "compare" && <Compare server={server} />}
+          {tab === "compare" && <Compare item={server}>{(pair) => <McpDiff server={server} {...pair} />}</Compare>}
           {tab === "specification" && <Specification key={server.version} server={server} />}
           {dialog && (
             <Dialogs dialog={dialog} server={server} onDone={query.refetch} onClose={() => setDialog(undefined)} />

@@ -1,10 +1,11 @@
-// Compares the tools of two versions of an MCP server, and marks the breaking changes.
+// Compares two versions of an MCP server, and marks the breaking changes of its tools.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 
 import {
   diffMcpTools,
+  getMcpServer,
+  hasOwnService,
   type Impact,
   MCP_INDEX_GROUP,
   type McpServer,
@@ -15,13 +16,12 @@ import { Alert } from "../../components/alert.tsx";
 import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card } from "../../components/page.tsx";
-import { EmptyState } from "../../components/states.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { href, queryParam, updateQuery } from "../../router.ts";
+import { asObject, type JsonObject, omit } from "../../json.ts";
+import { ChangedValues, compareHref, diffFields, FieldChanges, NoDifferences, type VersionPair } from "./compare.tsx";
 import { hideInText } from "./credentials.ts";
 import { useIndexEvents } from "./registry_list.tsx";
-import { VersionSelect } from "./versions.tsx";
 
 const TONES = { breaking: "bad", unknown: "warn", compatible: "good" } as const;
 const ORDER: readonly Impact[] = ["breaking", "unknown", "compatible"];
@@ -60,22 +60,12 @@ function ImpactBadge({ impact }: { impact: Impact }): JSX.Element {
 const HIDDEN_KEYWORDS = /templates|invokeContext|securitySchemes/;
 
 function Values({ change: { before, after, keyword, part } }: { change: ToolChange }): JSX.Element {
-  const values = (
-    <div class="changed-values user-text">
-      {before !== null && <del>{hideInText(before)}</del>}
-      {after !== null && <ins>{hideInText(after)}</ins>}
-    </div>
-  );
-  return part === "tool" && HIDDEN_KEYWORDS.test(keyword) ? <Hidden>{values}</Hidden> : values;
-}
-
-function Hidden({ children }: { children: JSX.Element }): JSX.Element {
-  const [isRevealed, setRevealed] = useState(false);
   return (
-    <details class="disclosure" onToggle={(event) => setRevealed(event.currentTarget.open)}>
-      <summary class="link">{t("reveal")}</summary>
-      {isRevealed && children}
-    </details>
+    <ChangedValues
+      before={before === null ? undefined : hideInText(before)}
+      after={after === null ? undefined : hideInText(after)}
+      isSecret={part === "tool" && HIDDEN_KEYWORDS.test(keyword)}
+    />
   );
 }
 
@@ -107,33 +97,48 @@ function ToolChanges({ tool }: { tool: ToolDiff }): JSX.Element {
   );
 }
 
-interface DiffProps {
+interface DiffProps extends VersionPair {
   server: McpServer;
-  from: string;
-  to: string;
 }
 
-function useDiff({ server, from, to }: DiffProps) {
-  const query = useQuery((signal) => diffMcpTools(server, from, to, signal), [from, to]);
-  useIndexEvents(MCP_INDEX_GROUP, query.refetch);
-  return query;
+/** Returns everything that a version stores, except its tools and the names that contain the version. */
+function comparedFields(version: McpServer): JsonObject {
+  const { server, resources } = version.specification;
+  const remote = asObject(server["remoteServerConfig"]);
+  const serviceRef = omit(asObject(remote["serviceRef"]), ["serviceName"]);
+  const fixed = version.fixedAddresses.map((it) => `${it.address}:${it.port}`);
+  return {
+    ...server,
+    ...(hasOwnService(version) && { remoteServerConfig: { ...remote, serviceRef } }),
+    ...(fixed.length > 0 && { fixedAddresses: fixed }),
+    resourceSpec: resources,
+  };
 }
 
-function Diff(props: DiffProps): JSX.Element {
+async function diffVersions({ server, from, to }: DiffProps, signal: AbortSignal) {
+  const read = async (version: string) => comparedFields(await getMcpServer(server, version, { signal }));
+  const [diff, before, after] = await Promise.all([diffMcpTools(server, from, to, signal), read(from), read(to)]);
+  return { ...diff, fields: diffFields(before, after) };
+}
+
+export function McpDiff(props: DiffProps): JSX.Element {
   const { from, to } = props;
+  const query = useQuery((signal) => diffVersions(props, signal), [from, to]);
+  useIndexEvents(MCP_INDEX_GROUP, query.refetch);
   return (
-    <LoadState query={useDiff(props)}>
-      {({ impact, tools }) => {
-        if (tools.length === 0) {
-          return <EmptyState icon="success" title={t("noDifferences")} text={t("mcpSameTools", { from, to })} />;
-        }
+    <LoadState query={query}>
+      {({ impact, tools, fields }) => {
+        if (tools.length + fields.length === 0) return <NoDifferences />;
         const count = (status: ToolDiff["status"]) => tools.filter((it) => it.status === status).length;
         const counts = { added: count("added"), removed: count("removed"), changed: count("changed") };
         return (
           <>
-            <Alert tone={TONES[impact]} title={t(`mcpVerdict_${impact}`, { from, to })}>
-              {t("mcpDiffCounts", counts)}
-            </Alert>
+            {tools.length > 0 && (
+              <Alert tone={TONES[impact]} title={t(`mcpVerdict_${impact}`, { from, to })}>
+                {t("mcpDiffCounts", counts)}
+              </Alert>
+            )}
+            <FieldChanges changes={fields} />
             {ORDER.flatMap((level) => tools.filter((it) => it.impact === level)).map((tool) => (
               <ToolChanges key={tool.name} tool={tool} />
             ))}
@@ -144,54 +149,16 @@ function Diff(props: DiffProps): JSX.Element {
   );
 }
 
-/** Returns the version released before `version`, if there is one. */
-export const previousVersion = ({ versions }: McpServer, version: string): string | undefined =>
-  versions[versions.findIndex((it) => it.version === version) + 1]?.version;
-
-export const compareHref = (name: string, from: string, to: string): string =>
-  href("mcp-server", { name, version: queryParam("version"), tab: "compare", from, to });
-
-export function Compare({ server }: { server: McpServer }): JSX.Element {
-  const { versions } = server;
-  const selected = (name: string) => versions.find((it) => it.version === queryParam(name))?.version;
-  const [newer = server.version] = previousVersion(server, server.version) ? [] : [versions.at(-2)?.version];
-  const to = selected("to") ?? newer;
-  const from = selected("from") ?? previousVersion(server, to) ?? to;
-  if (versions.length < 2)
-    return <EmptyState icon="compare" title={t("mcpOneVersion")} text={t("mcpOneVersionHint")} />;
-  return (
-    <>
-      <div class="toolbar">
-        <VersionSelect
-          label={t("mcpFrom")}
-          versions={versions}
-          value={from}
-          onChange={(it) => updateQuery({ from: it, to })}
-        />
-        <VersionSelect
-          label={t("mcpTo")}
-          versions={versions}
-          value={to}
-          onChange={(it) => updateQuery({ from, to: it })}
-        />
-        <button type="button" class="button" onClick={() => updateQuery({ from: to, to: from })}>
-          {t("compareSwap")}
-        </button>
-      </div>
-      <Diff server={server} from={from} to={to} />
-    </>
-  );
-}
-
 /** Warns if replacing one version with another can break clients. */
-export function ImpactWarning(props: DiffProps): JSX.Element {
-  const { server, from, to } = props;
+export function ImpactWarning({ server, from, to }: DiffProps): JSX.Element {
+  const query = useQuery((signal) => diffMcpTools(server, from, to, signal), [from, to]);
+  useIndexEvents(MCP_INDEX_GROUP, query.refetch);
   return (
-    <LoadState query={useDiff(props)}>
+    <LoadState query={query}>
       {({ impact }) => (
         <Alert tone={TONES[impact]}>
           {t(`mcpVerdict_${impact}`, { from, to })} {/* A new tab keeps the dialog open. */}
-          <a href={compareHref(server.name, from, to)} target="_blank" rel="noopener">
+          <a href={compareHref("mcp-server", server.name, { from, to })} target="_blank" rel="noopener">
             {t("mcpViewChanges")}
           </a>
         </Alert>

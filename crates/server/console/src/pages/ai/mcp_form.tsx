@@ -3,10 +3,11 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import type { PolicyPath } from "../../api/ai_registry.ts";
+import { type PolicyPath, rejectedField } from "../../api/ai_registry.ts";
 import { isAlreadyExists } from "../../api/client.ts";
 import {
   changeMcpVersion,
+  diffMcpDraft,
   type McpServer,
   type McpSpecification,
   type McpWrite,
@@ -16,14 +17,17 @@ import { Checkbox } from "../../components/checkbox.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { Field, SelectField, TextAreaField } from "../../components/field.tsx";
 import { showToast } from "../../components/toast.tsx";
-import { t } from "../../i18n.ts";
+import { useRejection } from "../../hooks/rejection.ts";
+import { formatList, t } from "../../i18n.ts";
 import { asObject, asText, type JsonObject, omit } from "../../json.ts";
 import { href, navigate } from "../../router.ts";
 import { JsonField, useJsonInput } from "./json_field.tsx";
+import { missingListError, repeatedToolError, unwrapResponse } from "./mcp_documents.ts";
 import {
   EndpointFields,
   initialEndpoint,
-  isEndpointComplete,
+  isEndpointValid,
+  missingEndpointFields,
   toEndpointSpecification,
 } from "./mcp_endpoint_fields.tsx";
 import { newVersionError, versionFacts } from "./versions.tsx";
@@ -36,6 +40,12 @@ const isConverted = (protocol: string): boolean => protocol === "http" || protoc
 
 /** The fields of the server specification that have their own input or action. */
 const FORM_FIELDS = ["id", "name", "description", "protocol", "frontProtocol", "enabled", "localServerConfig"];
+
+/** In a request, these stand for the latest version and for all versions. */
+const RESERVED_VERSIONS = new Set(["latest", "None"]);
+const TOOL_LISTS = ["tools"];
+const RESOURCE_LISTS = ["resources", "resourceTemplates"];
+const MAX_NAMED_TOOLS = 5;
 
 const COMMAND_EXAMPLE = '{ "command": "npx", "args": ["-y", "weather-mcp"] }';
 const TOOLS_EXAMPLE = '{ "tools": [{ "name": "forecast", "description": "…", "inputSchema": { "type": "object" } }] }';
@@ -77,23 +87,43 @@ export function McpFormDialog({
   const [description, setDescription] = useState(asText(stored["description"]));
   const [protocol, setProtocol] = useState(asText(stored["protocol"]) || "mcp-streamable");
   const [frontProtocol, setFrontProtocol] = useState(FRONT_PROTOCOLS.includes(storedFront) ? storedFront : "mcp-sse");
-  const [path, setPath] = useState(base === undefined ? "/mcp" : asText(storedRemote["exportPath"]));
+  const initialPath = base === undefined ? "/mcp" : asText(storedRemote["exportPath"]);
+  const [path, setPath] = useState(initialPath);
   const [initial] = useState(() => initialEndpoint(base, mode === "edit"));
   const [endpointForm, setEndpointForm] = useState(initial);
   const [makesLatest, setMakesLatest] = useState(mode === "release");
+  const [isEnabled, setEnabled] = useState(true);
+  /** The tools whose breaking changes the user has been warned about. */
+  const [warnedTools, setWarnedTools] = useState<string>();
   const command = useJsonInput(stored["localServerConfig"]);
   const tools = useJsonInput(base?.specification.tools);
   const resources = useJsonInput(base?.specification.resources);
-  const others = useJsonInput(otherFields(stored));
+  // A new version is not deprecated because its predecessor is.
+  const others = useJsonInput(otherFields(mode === "release" ? omit(stored, ["status"]) : stored));
+  const rejection = useRejection({
+    toolSpecification: tools.text,
+    resourceSpecification: resources.text,
+    serverSpecification: others.text,
+  });
 
   const [name, version] = [typedName.trim(), typedVersion.trim()];
   const isLocal = protocol === "stdio";
   const nameError = mode !== "create" || /^[\w./-]{0,128}$/.test(name) ? undefined : t("mcpNameRule");
-  const versionError = mode === "edit" ? undefined : newVersionError(version, server?.versions);
+  const reservedError = RESERVED_VERSIONS.has(version) ? t("reservedName", { name: version }) : undefined;
+  const versionError = mode === "edit" ? undefined : (reservedError ?? newVersionError(version, server?.versions));
+  const isPathValid = isLocal || protocol === "dubbo" || path === initialPath || /^(\/\S*)?$/.test(path.trim());
+  const pathError = isPathValid ? undefined : t("mcpPathRule");
+  const toolsDocument = unwrapResponse(tools.value, TOOL_LISTS);
+  const toolsError =
+    tools.error ??
+    missingListError(toolsDocument, TOOL_LISTS) ??
+    repeatedToolError(toolsDocument, base?.specification.tools);
+  const resourcesDocument = unwrapResponse(resources.value, RESOURCE_LISTS);
+  const resourcesError = resources.error ?? missingListError(resourcesDocument, RESOURCE_LISTS);
   const misplaced = FORM_FIELDS.find((it) => others.value?.[it] !== undefined);
+  const errors = [nameError, versionError, pathError, toolsError, resourcesError, others.error, misplaced];
   const isValid =
-    [nameError, versionError, misplaced, tools.error, resources.error, others.error].every((it) => it === undefined) &&
-    (isLocal ? command.error === undefined : isEndpointComplete(endpointForm));
+    errors.every((it) => it === undefined) && (isLocal ? command.error === undefined : isEndpointValid(endpointForm));
 
   const buildSpecification = (): McpSpecification => {
     const isSameProtocol = protocol === stored["protocol"];
@@ -103,21 +133,39 @@ export function McpFormDialog({
       server: {
         ...others.value,
         id: stored["id"],
-        enabled: stored["enabled"],
+        enabled: mode === "edit" ? stored["enabled"] : isEnabled,
         description,
         protocol,
         frontProtocol: isConverted(protocol) ? frontProtocol : isSameProtocol ? stored["frontProtocol"] : protocol,
         localServerConfig: isLocal || isSameProtocol ? command.value : undefined,
         ...(!isLocal && { remoteServerConfig: { ...remote, serviceRef } }),
       },
-      tools: tools.value,
-      resources: resources.value,
+      tools: toolsDocument,
+      resources: resourcesDocument,
     };
   };
+  const action = t(({ create: "create", release: "aiRelease", edit: "save" } as const)[mode]);
+  const warnOfBreakingChanges = async () => {
+    const changesLatest = mode === "edit" ? base?.isLatest === true : makesLatest;
+    if (!changesLatest || warnedTools === tools.text) return;
+    const diff = await diffMcpDraft({ namespace, name }, version, toolsDocument);
+    if (diff.impact === "compatible") return;
+    setWarnedTools(tools.text);
+    const names = diff.tools.filter((it) => it.impact !== "compatible").map((it) => it.name);
+    const listed = formatList(names.length > MAX_NAMED_TOOLS ? [...names.slice(0, MAX_NAMED_TOOLS), "…"] : names);
+    throw new Error(t("mcpBreakingWrite", { names: listed, from: diff.from, action }));
+  };
+  const explain = (error: unknown): never => {
+    const { document, path: at = "" } = rejectedField(error) ?? {};
+    const isShown =
+      document === "toolSpecification" || document === "resourceSpecification" || document === "serverSpecification";
+    throw isShown ? rejection.reject(document, t("aiFieldInvalid", { path: at })) : error;
+  };
   const save = async (policy: PolicyPath) => {
+    await warnOfBreakingChanges();
     const key = { namespace, name };
     const specification = buildSpecification();
-    const endpoint = isLocal ? undefined : toEndpointSpecification(endpointForm, key, version);
+    const endpoint = isLocal ? undefined : toEndpointSpecification(endpointForm, namespace);
     if (mode === "edit") {
       const replace = (current: McpSpecification) => {
         if (JSON.stringify(current) !== JSON.stringify(base?.specification)) throw new Error(t("mcpChangedMeanwhile"));
@@ -138,13 +186,18 @@ export function McpFormDialog({
     <WriteDialog
       item={{ namespace, name }}
       title={mode === "create" ? t("mcpCreate") : t(mode === "edit" ? "mcpEditTitle" : "aiNewVersionTitle", { name })}
-      action={t(({ create: "create", release: "aiRelease", edit: "save" } as const)[mode])}
+      action={action}
       size="medium"
       facts={
         base === undefined ? [namespaceFact(namespace)] : versionFacts(base, mode === "edit" ? version : undefined)
       }
-      isReady={name !== "" && version !== "" && isValid}
-      onDone={save}
+      missing={[
+        name === "" && t("name"),
+        version === "" && t("aiVersion"),
+        ...(isLocal ? [] : missingEndpointFields(endpointForm)),
+      ]}
+      isReady={isValid}
+      onDone={(policy) => save(policy).catch(explain)}
       onClose={onClose}
     >
       {mode !== "edit" && (
@@ -164,6 +217,9 @@ export function McpFormDialog({
         </div>
       )}
       {mode === "release" && <Checkbox label={t("aiMakeLatest")} isChecked={makesLatest} onChange={setMakesLatest} />}
+      {mode === "release" && base?.isEnabled === false && (
+        <Checkbox label={t("mcpToolEnabled")} isChecked={isEnabled} onChange={setEnabled} />
+      )}
       <TextAreaField label={t("description")} value={description} onInput={setDescription} rows={2} />
       <div class="field-row">
         <SelectField label={t("aiProtocol")} value={protocol} values={PROTOCOLS} onChange={setProtocol} />
@@ -175,7 +231,7 @@ export function McpFormDialog({
             onChange={setFrontProtocol}
           />
         )}
-        {!isLocal && <Field label={t("mcpPath")} value={path} onInput={setPath} />}
+        {!isLocal && <Field label={t("mcpPath")} value={path} onInput={setPath} error={pathError} />}
       </div>
       {isLocal ? (
         <JsonField
@@ -186,13 +242,26 @@ export function McpFormDialog({
           rows={4}
         />
       ) : (
-        <EndpointFields form={endpointForm} canKeep={initial.source === "keep"} onChange={setEndpointForm} />
+        <EndpointFields
+          namespace={namespace}
+          form={endpointForm}
+          canKeep={initial.source === "keep"}
+          onChange={setEndpointForm}
+        />
       )}
-      <JsonField label={t("mcpTools")} input={tools} hint={t("mcpToolsHint")} placeholder={TOOLS_EXAMPLE} rows={7} />
+      <JsonField
+        label={t("mcpTools")}
+        input={tools}
+        hint={t("mcpToolsHint")}
+        error={toolsError ?? rejection.errorOf("toolSpecification")}
+        placeholder={TOOLS_EXAMPLE}
+        rows={7}
+      />
       <JsonField
         label={t("mcpResources")}
         input={resources}
         hint={t("mcpResourcesHint")}
+        error={resourcesError ?? rejection.errorOf("resourceSpecification")}
         placeholder={RESOURCES_EXAMPLE}
         rows={3}
       />
@@ -200,7 +269,7 @@ export function McpFormDialog({
         label={t("mcpOtherFields")}
         input={others}
         hint={t("mcpOtherFieldsHint")}
-        error={misplaced && t("mcpMisplacedField", { name: misplaced })}
+        error={misplaced ? t("mcpMisplacedField", { name: misplaced }) : rejection.errorOf("serverSpecification")}
         rows={3}
       />
     </WriteDialog>

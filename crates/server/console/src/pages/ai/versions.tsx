@@ -57,7 +57,7 @@ interface VersionTableProps {
   detailPage: PageName;
   mayWrite: boolean;
   /** Returns actions that precede the common ones. */
-  moreActions?: (version: string) => RowAction[];
+  moreActions: (version: string) => RowAction[];
   onSetLatest: (version: string) => void;
   onDelete: (version: string) => void;
 }
@@ -65,7 +65,7 @@ interface VersionTableProps {
 export function VersionTable(props: VersionTableProps): JSX.Element {
   const { item, detailPage, mayWrite, moreActions, onSetLatest, onDelete } = props;
   const actions = ({ version, isLatest }: AiVersion): RowAction[] => [
-    ...(moreActions?.(version) ?? []),
+    ...moreActions(version),
     writeAction({ label: t("aiSetLatest"), isHidden: !mayWrite || isLatest, onSelect: () => onSetLatest(version) }),
     writeAction({
       label: t("aiDeleteVersion"),

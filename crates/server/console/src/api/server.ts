@@ -27,6 +27,10 @@ export type Alarm = Schemas["Status"]["alarms"][number];
 /** Counts of the resources that the caller can read. */
 export type Counts = Schemas["Counts"];
 
+/** Returns the number of configs that the list shows by default, which leaves out the AI registry's documents. */
+export const listedConfigs = (counts: { configs: number; registryDocuments?: number }): number =>
+  Math.max(0, counts.configs - (counts.registryDocuments ?? 0));
+
 export const getCounts = (signal?: AbortSignal): Promise<Counts> =>
   requestJson("GET", "/quorate/v1/counts", { signal });
 

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isConflict } from "../../api/client.ts";
+import { isAlreadyExists, isConflict } from "../../api/client.ts";
 import { applyChanges, findConfigs, findAllConfigs, MAX_PAGE_SIZE } from "../../api/configs.ts";
 import { getGrayReleases, stopGrayRelease } from "../../api/gray.ts";
 import { planChanges } from "../../api/plan.ts";
@@ -11,19 +11,22 @@ import { getPolicy, policyKey } from "../../api/policy.ts";
 import {
   createNamespace,
   editNamespace,
+  type Counts,
   getCounts,
+  listedConfigs,
   type Namespace,
   listNamespaces,
   removeNamespace,
 } from "../../api/server.ts";
 import { findServices } from "../../api/services.ts";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
+import { useRejection } from "../../hooks/rejection.ts";
 import { Badge } from "../../components/badge.tsx";
 import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
 import { LoadState } from "../../components/load_state.tsx";
-import { hue, namespaceName, refreshNamespaces } from "../../components/namespace.tsx";
+import { cachedNamespaces, hue, namespaceName, refreshNamespaces } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
 import { type RowAction, RowActions } from "../../components/row_actions.tsx";
 import { showToast } from "../../components/toast.tsx";
@@ -44,12 +47,32 @@ interface NamespaceDialogProps {
   onClose: () => void;
 }
 
+const MAX_ID_LENGTH = 64;
+const MAX_TEXT_LENGTH = 256;
+
+const lengthError = (text: string, n: number): string | undefined =>
+  Array.from(text).length > n ? t("namespaceTextTooLong", { n }) : undefined;
+
+function namespaceIdError(id: string): string | undefined {
+  if (cachedNamespaces.value.some((it) => it.id === id)) return t("errorNamespaceExists");
+  return /^[\w-]*$/.test(id) ? lengthError(id, MAX_ID_LENGTH) : t("namespaceIdRule");
+}
+
 function NamespaceDialog({ target, onDone, onClose }: NamespaceDialogProps): JSX.Element {
   const [id, setId] = useState(target?.id ?? "");
   const [name, setName] = useState(target?.name ?? "");
   const [description, setDescription] = useState(target?.description ?? "");
+  const rejection = useRejection({ id });
+  const explain = (error: unknown) => {
+    throw isAlreadyExists(error) ? rejection.reject("id", t("errorNamespaceExists")) : error;
+  };
+  const errors = {
+    id: target === undefined ? namespaceIdError(id.trim()) : undefined,
+    name: /[@#$%^&*]/.test(name) ? t("namespaceNameRule") : lengthError(name.trim(), MAX_TEXT_LENGTH),
+    description: lengthError(description, MAX_TEXT_LENGTH),
+  };
   const save = async () => {
-    if (target === undefined) await createNamespace(id.trim(), name.trim(), description);
+    if (target === undefined) await createNamespace(id.trim(), name.trim(), description).catch(explain);
     else await editNamespace(target.id, name.trim(), description);
     showToast(t(target === undefined ? "namespaceCreated" : "namespaceSaved", { name: name.trim() }));
     onDone();
@@ -59,15 +82,22 @@ function NamespaceDialog({ target, onDone, onClose }: NamespaceDialogProps): JSX
       title={target === undefined ? t("newNamespace") : t("editNamespace")}
       action={t(target === undefined ? "create" : "save")}
       facts={target === undefined ? [] : [{ label: t("namespaceId"), value: target.id, isCode: true }]}
-      isReady={name.trim() !== ""}
+      missing={[name.trim() === "" && t("name")]}
+      isReady={Object.values(errors).every((it) => it === undefined)}
       onDone={save}
       onClose={onClose}
     >
-      <Field label={t("name")} value={name} onInput={setName} isRequired isFirst />
+      <Field label={t("name")} value={name} onInput={setName} error={errors.name} isRequired isFirst />
       {target === undefined && (
-        <Field label={t("namespaceId")} value={id} onInput={setId} hint={t("namespaceIdHint")} />
+        <Field
+          label={t("namespaceId")}
+          value={id}
+          onInput={setId}
+          hint={t("namespaceIdHint")}
+          error={errors.id ?? rejection.errorOf("id")}
+        />
       )}
-      <Field label={t("description")} value={description} onInput={setDescription} />
+      <Field label={t("description")} value={description} onInput={setDescription} error={errors.description} />
     </FormDialog>
   );
 }
@@ -160,14 +190,15 @@ type OpenDialog =
 
 interface NamespaceRowProps {
   item: Namespace;
-  bytes: number | null | undefined;
+  /** `undefined` until they are loaded. */
+  counts: Counts["namespaces"][number] | undefined;
   /** `undefined` until it is loaded. */
   isMasked: boolean | undefined;
   onOpen: (dialog: OpenDialog) => void;
 }
 
-function NamespaceRow({ item, bytes, isMasked, onOpen }: NamespaceRowProps): JSX.Element {
-  const { id, name, configs, description } = item;
+function NamespaceRow({ item, counts, isMasked, onOpen }: NamespaceRowProps): JSX.Element {
+  const { id, name, description } = item;
   const isPublic = id === PUBLIC;
   const actions: RowAction[] = [
     writeAction({
@@ -216,9 +247,9 @@ function NamespaceRow({ item, bytes, isMasked, onOpen }: NamespaceRowProps): JSX
         {id}
       </td>
       <td data-label={t("overviewConfigs")}>
-        {can("m", { namespace: id, kind: "configs" }) ? formatNumber(configs) : "–"}
+        {can("m", { namespace: id, kind: "configs" }) ? formatNumber(listedConfigs(counts ?? item)) : "–"}
       </td>
-      <SizeCell bytes={bytes} />
+      <SizeCell bytes={counts?.bytes} />
       <td data-label={t("masking")}>
         {isMasked !== undefined && (
           <MaskingSwitch
@@ -246,7 +277,7 @@ export function NamespacesPage(): JSX.Element {
   const query = useQuery(listNamespaces, []);
   useServerEvents(query.refetch, ({ configs, again }) => configs.length > 0 || again.length > 0);
   const counts = useQuery(getCounts, [query.data]).data?.namespaces ?? [];
-  const sizes = new Map(counts.map((it) => [it.id, it.bytes]));
+  const countsById = new Map(counts.map((it) => [it.id, it]));
   const masked = useMaskedNamespaces();
   const [dialog, setDialog] = useState<OpenDialog | undefined>(undefined);
   const close = () => setDialog(undefined);
@@ -284,7 +315,7 @@ export function NamespacesPage(): JSX.Element {
                 <NamespaceRow
                   key={it.id}
                   item={it}
-                  bytes={sizes.get(it.id)}
+                  counts={countsById.get(it.id)}
                   isMasked={masked?.includes(it.id)}
                   onOpen={setDialog}
                 />

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 
 import { findClients } from "../../api/clients.ts";
-import type { Counts } from "../../api/server.ts";
+import { type Counts, listedConfigs } from "../../api/server.ts";
 import { isUncreated, NamespaceLabel, uncreatedHint } from "../../components/namespace.tsx";
 import { Card } from "../../components/page.tsx";
 import { useQuery } from "../../hooks/query.ts";
@@ -27,7 +27,9 @@ export function SizeCell({ bytes }: { bytes: number | null | undefined }): JSX.E
 
 export function UncreatedNamespaces({ counts }: { counts: Counts["namespaces"] }): JSX.Element | null {
   const requested = useQuery(requestedNamespaces, []);
-  const used = counts.filter((it) => it.configs + it.services > 0);
+  const used = counts
+    .filter((it) => it.configs + it.services > 0)
+    .map((it) => ({ id: it.id, configs: listedConfigs(it), services: it.services, bytes: it.bytes }));
   const empty = [...(requested.data ?? [])].filter((id) => !used.some((it) => it.id === id));
   const all = [...used, ...empty.map((id) => ({ id, configs: 0, services: 0, bytes: 0 }))];
   const rows = all.filter((it) => isUncreated(it.id));

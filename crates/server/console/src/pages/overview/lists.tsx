@@ -4,7 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 
 import { getActiveGrayReleases, getRecentChanges, getUnhealthyServices } from "../../api/overview.ts";
 import { listRollouts } from "../../api/rollouts.ts";
-import type { Counts } from "../../api/server.ts";
+import { type Counts, listedConfigs } from "../../api/server.ts";
 import type { ServerEvents } from "../../api/events.ts";
 import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -235,6 +235,7 @@ export function RecentChanges(): JSX.Element {
 /** Lists the largest namespaces. */
 export function NamespaceSummary({ namespaces }: Pick<Counts, "namespaces">): JSX.Element {
   const largest = namespaces
+    .map((it) => ({ id: it.id, configs: listedConfigs(it), services: it.services }))
     .toSorted((a, b) => b.configs + b.services - a.configs - a.services)
     .slice(0, MAX_NAMESPACES);
   const count = (id: string, kind: CountedKind, value: number) => (

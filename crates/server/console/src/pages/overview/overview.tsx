@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import { getCounts } from "../../api/server.ts";
+import { getCounts, listedConfigs } from "../../api/server.ts";
 import { findServices } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -45,14 +45,16 @@ function Resources(): JSX.Element {
   const counts = useQuery(getCounts, []);
   useServerEvents(
     counts.refetch,
-    ({ configs, services, again }) => configs.length + services.length + again.length > 0,
+    (events) => events.configs.length + events.services.length + events.again.length > 0,
     MIN_COUNT_INTERVAL_MS,
   );
   const { data } = counts;
   const [readsConfigs, readsServices] = [canAnywhere("m", "configs"), canAnywhere("r", "services")];
   const isEmpty = data?.configs === 0 && data.services === 0;
   const ns = scope.value;
-  const counted = data && ns ? (data.namespaces.find((it) => it.id === ns) ?? { configs: 0, services: 0 }) : data;
+  const counted = data?.namespaces.filter((it) => !ns || it.id === ns);
+  const configs = counted?.reduce((sum, it) => sum + listedConfigs(it), 0);
+  const services = counted?.reduce((sum, it) => sum + it.services, 0);
   const n = data?.namespaces.length ?? 0;
   const place = ns ? namespaceName(ns) : data && t(n === 1 ? "overviewOneNamespace" : "overviewNamespaceCount", { n });
   const instances = ns ? undefined : data && t("overviewInstances", { n: data.healthyInstances, all: data.instances });
@@ -60,8 +62,8 @@ function Resources(): JSX.Element {
     <>
       <div class="stats">
         <HealthStats />
-        {readsConfigs && <Stat label={t("overviewConfigs")} value={counted?.configs} note={place} />}
-        {readsServices && <Stat label={t("overviewServices")} value={counted?.services} note={instances ?? place} />}
+        {readsConfigs && <Stat label={t("overviewConfigs")} value={configs} note={place} />}
+        {readsServices && <Stat label={t("overviewServices")} value={services} note={instances ?? place} />}
         {readsServices && <ServicesDown />}
       </div>
       <Problems />

@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { ACTIONS, type AuditFilter, type AuditRecord, OUTCOMES, queryAuditLog } from "../../api/audit.ts";
+import { type AuditFilter, type AuditRecord, OUTCOMES, queryAuditLog } from "../../api/audit.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Badge, Status } from "../../components/badge.tsx";
 import { FilterSelect } from "../../components/filter_select.tsx";
@@ -17,7 +17,7 @@ import { displayName } from "../../display_name.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatDateTime, t } from "../../i18n.ts";
 import { queryParam } from "../../router.ts";
-import { actionName } from "./audit_actions.ts";
+import { actionFilter, actionName } from "./audit_actions.ts";
 import { VerifyAuditDialog } from "./verify_audit.tsx";
 
 const RANGES = ["1h", "24h", "7d", "30d", "365d"] as const;
@@ -115,8 +115,7 @@ export function AuditPage(): JSX.Element {
   const filter: AuditFilter = {
     since: queryParam("since") || DEFAULT_RANGE,
     user: queryParam("user"),
-    // The filter also accepts an action as the table shows it.
-    action: ACTIONS.find((it) => actionName(it) === queryParam("action")) ?? queryParam("action"),
+    action: actionFilter(queryParam("action")),
     resource: queryParam("resource"),
     outcome: OUTCOMES.find((it) => it === queryParam("outcome")) ?? "",
   };

@@ -88,3 +88,16 @@ const CHINESE = new Map([
 /** Returns an action's name in the current language. The server's name is the English one. */
 export const actionName = (action: string): string =>
   (language.value === "zh" ? CHINESE.get(action) : undefined) ?? action;
+
+/**
+ * Returns the server's filter for a name as the table shows it, or for a part of one. The server takes one filter, so
+ * a part of several names works only if their actions have a word in common.
+ */
+export function actionFilter(text: string): string {
+  const actions = [...CHINESE.keys()];
+  const exact = actions.find((it) => actionName(it) === text);
+  if (exact !== undefined || !/\p{Script=Han}/u.test(text)) return exact ?? text;
+  const [first, ...others] = actions.filter((it) => actionName(it).includes(text));
+  if (others.length === 0) return first ?? text;
+  return first?.split(" ").find((word) => others.every((it) => it.split(" ").includes(word))) ?? text;
+}

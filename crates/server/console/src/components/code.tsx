@@ -1,7 +1,7 @@
 // Editor and diff components. The editor bundle is loaded on first use.
 
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 
 import type { EditorHandle } from "../editor/editor.ts";
 import { isNarrow } from "../preferences.ts";
@@ -63,6 +63,8 @@ interface CodeEditorProps {
   now: () => string;
   /** 1-based line of the initial cursor position. */
   line?: number;
+  /** The text that `line` refers to, if it is not `text`. */
+  lineSource?: string | undefined;
   format: string;
   problem: SyntaxProblem | undefined;
   label: string;
@@ -70,7 +72,8 @@ interface CodeEditorProps {
 }
 
 /** An editor that shows syntax errors below the content. */
-export function CodeEditor({ text, now, line = 1, format, problem, label, onChange }: CodeEditorProps): JSX.Element {
+export function CodeEditor(props: CodeEditorProps): JSX.Element {
+  const { text, now, line = 0, lineSource, format, problem, label, onChange } = props;
   const isChinese = language.value === "zh";
   const latestOnChange = useRef(onChange);
   latestOnChange.current = onChange;
@@ -82,6 +85,7 @@ export function CodeEditor({ text, now, line = 1, format, problem, label, onChan
       const open = editor.edit(element, {
         text: now(),
         line,
+        lineSource,
         format,
         label,
         isChinese,
@@ -90,9 +94,10 @@ export function CodeEditor({ text, now, line = 1, format, problem, label, onChan
       open.mark(latestProblem.current?.line);
       return open;
     },
-    [label, onChange === undefined],
+    [label, line, onChange === undefined],
   );
-  useEffect(() => current.current?.show(now()), [text]);
+  // Without delay, because a keystroke in the old text would revert the change that has just arrived.
+  useLayoutEffect(() => current.current?.show(now()), [text]);
   useEffect(() => current.current?.setFormat(format), [format]);
   // Mark after every check, even for the same line, because an edit may have removed the highlight.
   useEffect(() => current.current?.mark(problem?.line), [problem]);

@@ -27,12 +27,13 @@ import {
 } from "@codemirror/view";
 
 import { detectLineEndings } from "../line_endings.ts";
+import { followLine } from "../merge/line_edits.ts";
 import { languageOf } from "./languages.ts";
 import { chinesePhrases, editorTheme } from "./theme.ts";
 
 /** A handle to an open editor or diff view. */
 export interface EditorHandle {
-  /** Replaces the text in one undoable step. */
+  /** Replaces the text, and clears the undo history. The new text can have another user's change. */
   show(text: string): void;
   setFormat(format: string): void;
   /** Highlights the 1-based line with a syntax error. `undefined` clears the highlight. */
@@ -49,8 +50,10 @@ export interface ViewOptions {
 
 export interface EditOptions extends ViewOptions {
   text: string;
-  /** 1-based line of the initial cursor position. */
+  /** 1-based line of the initial cursor position, or 0 for none. */
   line: number;
+  /** The text that `line` refers to, if it is not `text`. */
+  lineSource?: string | undefined;
   /** Called after each edit. If absent, the editor is read-only. */
   onChange?: ((text: string) => void) | undefined;
 }
@@ -94,6 +97,8 @@ class LineEndings {
   }
 }
 
+const undoHistory = new Compartment();
+
 const setErrorLine = StateEffect.define<number | undefined>();
 
 /** The error line highlight, which follows its line through edits. */
@@ -115,6 +120,16 @@ const errorLineField = StateField.define<DecorationSet>({
 });
 const ERROR_LINE = Decoration.line({ class: "cm-error-line" });
 
+/** Chromium replaces a selection with text that has an inline style, which the Content Security Policy reports. */
+const typeOverSelection = EditorView.domEventHandlers({
+  beforeinput({ inputType, data, cancelable }, view) {
+    const { state } = view;
+    if (inputType !== "insertText" || !data || !cancelable || state.selection.main.empty) return false;
+    if (!state.readOnly) view.dispatch(state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+    return true;
+  },
+});
+
 function setup(
   ends: LineEndings,
   options: ViewOptions,
@@ -135,6 +150,7 @@ function setup(
     search({ top: true }),
     highlightSelectionMatches(),
     errorLineField,
+    typeOverSelection,
     keymap.of([...searchKeymap, ...foldKeymap]),
     options.isChinese ? chinesePhrases : [],
   ];
@@ -143,7 +159,7 @@ function setup(
   }
   return [
     ...parts,
-    history(),
+    undoHistory.of(history()),
     foldGutter(),
     indentOnInput(),
     highlightActiveLine(),
@@ -176,7 +192,9 @@ function createHandle(
       if (ends.contentOf(view.state) === text) return;
       ends.change(view, text);
       const changes = { from: 0, to: view.state.doc.length, insert: view.state.toText(text) };
-      view.dispatch({ changes, annotations: Transaction.remote.of(true) });
+      // Removing the extension discards its state.
+      view.dispatch({ changes, effects: undoHistory.reconfigure([]), annotations: Transaction.remote.of(true) });
+      view.dispatch({ effects: undoHistory.reconfigure(history()) });
     },
     setFormat(name) {
       view.dispatch({ effects: format.reconfigure(languageOf(name)) });
@@ -191,6 +209,11 @@ function createHandle(
   };
 }
 
+function initialLine({ text, line, lineSource = text }: EditOptions): number {
+  if (line === 0 || lineSource === text) return line;
+  return followLine(lineSource.split(/\r?\n/), text.split(/\r?\n/), line - 1) + 1;
+}
+
 export function edit(host: HTMLElement, options: EditOptions): EditorHandle {
   const [container, root] = createShadowRoot(host);
   const format = new Compartment();
@@ -198,12 +221,13 @@ export function edit(host: HTMLElement, options: EditOptions): EditorHandle {
   const setups = setup(ends, options, format, options.onChange);
   // Tab indents only in the editor. In the diff view, it moves the focus to the dialog's buttons.
   const extensions = options.onChange === undefined ? setups : [...setups, keymap.of([indentWithTab])];
+  const line = initialLine(options);
   // A read-only view has no active line, unless a link has selected one.
-  if (options.onChange === undefined && options.line > 1) extensions.push(highlightActiveLine());
+  if (options.onChange === undefined && line > 1) extensions.push(highlightActiveLine());
   const state = EditorState.create({ doc: options.text, extensions });
   const view = new EditorView({ state, parent: root, root });
-  if (options.line > 1) {
-    const { from } = state.doc.line(Math.min(options.line, state.doc.lines));
+  if (line > 1) {
+    const { from } = state.doc.line(Math.min(line, state.doc.lines));
     view.dispatch({ selection: { anchor: from }, effects: EditorView.scrollIntoView(from, { y: "center" }) });
   }
   return createHandle(container, view, ends, format, () => view.destroy());

@@ -77,3 +77,19 @@ export function findEdits(base: string[], side: string[]): LineEdit[] {
   const hunks = findHunks(base, side, deadline - TIME_LIMIT_MS / 2) ?? [{ start, end, from: start, to }];
   return hunks.flatMap((hunk) => splitHunk(base, side, hunk, deadline));
 }
+
+/** Returns the index in `side` of the base line at `index`, even if it was edited or moved, or -1 if it was deleted. */
+export function followLine(base: string[], side: string[], index: number): number {
+  let shift = 0;
+  for (const { start, end, lines } of findEdits(base, side)) {
+    if (start > index) break;
+    if (end > index) {
+      const line = base[index] ?? "";
+      const edited = lines.findIndex((it) => settingName(it) === settingName(line));
+      if (edited >= 0) return start + shift + edited;
+      return base.indexOf(line) === base.lastIndexOf(line) ? side.indexOf(line) : -1;
+    }
+    shift += lines.length - (end - start);
+  }
+  return index + shift;
+}

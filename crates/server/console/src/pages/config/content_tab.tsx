@@ -107,7 +107,8 @@ function Editor({
       <CodeEditor
         text={shown.content}
         now={() => now().content}
-        line={Number(queryParam("line")) || 1}
+        line={Number(queryParam("line")) || 0}
+        lineSource={live?.content}
         format={format}
         problem={problem}
         label={t("editorLabel", { name: configKey.id })}

@@ -87,7 +87,7 @@ export async function listHistory(
 }
 
 /** Returns the changes that were made atomically in one revision. */
-export async function listRevision(revision: number, signal: AbortSignal): Promise<Change[]> {
+export async function listRevision(revision: number, signal?: AbortSignal): Promise<Change[]> {
   const all: Change[] = [];
   let after: string | undefined;
   do {

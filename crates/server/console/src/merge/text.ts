@@ -1,18 +1,15 @@
 // Three-way merge of text by line. Unlike diff3, it merges edits of adjacent lines, which are separate settings.
 
 import { detectLineEndings } from "../line_endings.ts";
+import { changedSide, type Choice, type Conflict } from "./conflict.ts";
 import { findEdits, type LineEdit, settingName } from "./line_edits.ts";
 
-/** The resolution of a conflict. */
-export type Choice = "mine" | "theirs" | "both";
-
 /** Lines that both sides changed differently. */
-export interface TextConflict {
-  /** The 1-based line in their version. */
-  line: number;
-  mine: string[];
-  theirs: string[];
-  suggested: Choice;
+export interface TextConflict extends Omit<Conflict, "id"> {
+  /** Whether both sides only added lines. */
+  isInsertion: boolean;
+  /** The order in which the lines of both sides keep their parents. */
+  order: Choice;
 }
 
 export interface TextMerge {
@@ -20,9 +17,6 @@ export interface TextMerge {
   /** Returns the merged text, with one choice for each of `conflicts`. */
   resolve: (choices: Choice[]) => string;
 }
-
-/** Returns the side that differs from the base, preferring mine. */
-export const changedSide = <T>(base: T, mine: T, theirs: T): T => (mine === base ? theirs : mine);
 
 const BOM = "\uFEFF";
 
@@ -82,16 +76,23 @@ function applyEdits(base: string[], { start, end }: Region, edits: LineEdit[]): 
   return [...parts, base.slice(at, end)].flat();
 }
 
+const hasText = (line: string): boolean => line.trim() !== "";
+
 /** Suggests keeping both sides if they only added different settings at the same position. */
-function suggest({ start, end }: Region, mine: string[], theirs: string[]): Choice {
-  const names = new Set(mine.filter((line) => line.trim() !== "").map(settingName));
-  return start === end && !theirs.some((line) => names.has(settingName(line))) ? "both" : "mine";
+function describe({ start, end }: Region, line: number, mine: string[], theirs: string[]): TextConflict {
+  const isInsertion = start === end;
+  // Lines that continue the block above must precede those that start a new one.
+  const order = indentation(mine.find(hasText)) > indentation(theirs.find(hasText)) ? "bothMineFirst" : "both";
+  const names = new Set(mine.filter(hasText).map(settingName));
+  const isShared = theirs.some((it) => names.has(settingName(it)));
+  // Two values of the same setting cannot both be kept.
+  const canKeepBoth = mine.length > 0 && theirs.length > 0 && !(isShared && mine.length + theirs.length === 2);
+  const combinations: Choice[] = canKeepBoth ? ["both", "bothMineFirst"] : [];
+  const suggested = isInsertion && !isShared ? order : "mine";
+  return { field: "content", line, mine, theirs, combinations, suggested, isInsertion, order };
 }
 
 export function mergeText(baseText: string, myText: string, theirText: string): TextMerge {
-  if (baseText === myText || baseText === theirText || myText === theirText) {
-    return { conflicts: [], resolve: () => changedSide(baseText, myText, theirText) };
-  }
   const endings = [baseText, myText, theirText].map(detectLineEndings);
   // With mixed line endings, a CR stays part of its line.
   const keepsCr = endings.includes("mixed");
@@ -110,7 +111,7 @@ export function mergeText(baseText: string, myText: string, theirText: string): 
     else if (region.theirs.length === 0 || isSame) parts.push(mine);
     else {
       parts.push(conflicts.length);
-      conflicts.push({ line: region.start + theirShift + 1, mine, theirs, suggested: suggest(region, mine, theirs) });
+      conflicts.push(describe(region, region.start + theirShift + 1, mine, theirs));
     }
     theirShift += theirs.length - (region.end - region.start);
     at = region.end;
@@ -120,7 +121,7 @@ export function mergeText(baseText: string, myText: string, theirText: string): 
     const lines = parts.flatMap((part) => {
       if (typeof part !== "number") return part;
       const { mine = [], theirs = [] } = conflicts[part] ?? {};
-      return { mine, theirs, both: [...theirs, ...mine] }[choices[part] ?? "mine"];
+      return { mine, theirs, both: [...theirs, ...mine], bothMineFirst: [...mine, ...theirs] }[choices[part] ?? "mine"];
     });
     const hasFinalNewline = changedSide(base.hasFinalNewline, my.hasFinalNewline, their.hasFinalNewline);
     const end = hasFinalNewline && lines.length > 0 ? newline : "";

@@ -1,36 +1,22 @@
 // Three-way merge of a config's content and metadata.
 
 import type { ConfigVersion } from "../api/configs.ts";
-import { md5 } from "../md5.ts";
-import { changedSide, type Choice, mergeText } from "./text.ts";
+import { mergeKeys } from "../api/merge.ts";
+import { changedSide, choiceFor, type Choices, type Conflict, METADATA_FIELDS, withIds } from "./conflict.ts";
+import type { ContentMerge } from "./content.ts";
 
-export const METADATA_FIELDS = ["type", "description", "tags", "application"] as const;
-
-/** Lines or a metadata field that both sides changed differently. */
-export interface Conflict {
-  /** Stays the same across merges while both sides of the conflict do, so that the user's choice is kept. */
-  id: string;
-  field: "content" | (typeof METADATA_FIELDS)[number];
-  /** The 1-based line in their version, or `undefined` if the whole field conflicts. */
-  line: number | undefined;
-  mine: string[];
-  theirs: string[];
-  suggested: Choice;
-}
-
-/** The user's choices, by conflict ID. */
-export type Choices = Record<string, Choice>;
-
+/** The result of a merge for one set of choices. */
 export interface VersionMerge {
   conflicts: Conflict[];
-  resolve: (choices: Choices) => ConfigVersion;
+  choices: Choices;
+  version: ConfigVersion;
+  /** The comments that a side added, and that `version` lacks. */
+  lostComments: string[];
+  /** Whether `version` discards a change of the other side. */
+  isOverwriting: boolean;
+  /** Returns the result for other choices. */
+  resolve: (choices: Choices) => Promise<VersionMerge>;
 }
-
-export const choiceFor = (conflict: Conflict, choices: Choices): Choice => choices[conflict.id] ?? conflict.suggested;
-
-/** Returns whether the choices discard a change of the other side. */
-export const isOverwriting = ({ conflicts }: VersionMerge, choices: Choices): boolean =>
-  conflicts.some((it) => choiceFor(it, choices) === "mine");
 
 const splitTags = (tags: string): string[] => tags.split(",").flatMap((tag) => tag.trim() || []);
 
@@ -42,46 +28,59 @@ function mergeTags(base: string, mine: string, theirs: string): string {
   return [...new Set([...their, ...my])].filter(isKept).join(",");
 }
 
-/** Merges by line, unless the base is unknown or the content is encrypted. */
-function mergeContent(base: ConfigVersion | undefined, mine: ConfigVersion, theirs: ConfigVersion) {
-  const isTrivial =
-    mine.content === theirs.content || base?.content === mine.content || base?.content === theirs.content;
-  const isEncrypted = mine.encryptedDataKey !== "" || theirs.encryptedDataKey !== "";
-  if (!isTrivial && (base === undefined || isEncrypted)) return undefined;
-  return mergeText(base?.content ?? "", mine.content, theirs.content);
+const whole = (content: string | undefined) => async (): Promise<ContentMerge> => ({
+  conflicts: [],
+  content,
+  lostComments: [],
+});
+
+/** Merges the contents if both sides changed them, unless the base is unknown or the content is encrypted. */
+async function contentResolver(id: string, base: ConfigVersion | undefined, mine: ConfigVersion, theirs: ConfigVersion) {
+  if (mine.content === theirs.content || base?.content === theirs.content) return whole(mine.content);
+  if (base?.content === mine.content) return whole(theirs.content);
+  if (base === undefined || mine.encryptedDataKey !== "" || theirs.encryptedDataKey !== "") return whole(undefined);
+  const { mergeContent } = await import("./content.ts");
+  const type = changedSide(base.type, mine.type, theirs.type) || "text";
+  const texts = { base: base.content, mine: mine.content, theirs: theirs.content };
+  return await mergeContent(texts, (edited) => mergeKeys(id, type, edited));
 }
 
-/** Merges two versions. If `base` is unknown, every difference is a conflict. If `theirs` is deleted, mine is kept. */
-export function mergeVersions(
+/**
+ * Merges two versions of the config with the data ID `id`. If `base` is unknown, every difference is a conflict. If
+ * `live` is deleted, mine is kept.
+ */
+export async function mergeVersions(
+  id: string,
   base: ConfigVersion | undefined,
   mine: ConfigVersion,
-  theirs: ConfigVersion | undefined,
-): VersionMerge {
-  if (theirs === undefined) return { conflicts: [], resolve: () => mine };
-  const seen = new Map<string, number>();
-  const withId = (conflict: Omit<Conflict, "id">): Conflict => {
-    const digest = md5(JSON.stringify([conflict.field, conflict.mine, conflict.theirs]));
-    seen.set(digest, (seen.get(digest) ?? 0) + 1);
-    return { ...conflict, id: `${digest}-${seen.get(digest)}` };
-  };
-  const fieldConflict = (field: Conflict["field"]): Conflict =>
-    withId({ field, line: undefined, mine: [mine[field]], theirs: [theirs[field]], suggested: "mine" });
-  const text = mergeContent(base, mine, theirs);
-  const lineConflicts = text?.conflicts.map((it) => withId({ ...it, field: "content" })) ?? [];
+  live: ConfigVersion | undefined,
+  initial: Choices = {},
+): Promise<VersionMerge> {
+  const theirs = live ?? mine;
+  const resolveContent = await contentResolver(id, base, mine, theirs);
   const conflicting = METADATA_FIELDS.filter(
     (field) => field !== "tags" && new Set([base?.[field], mine[field], theirs[field]]).size === 3,
   );
-  const fieldConflicts = [...(text === undefined ? ["content" as const] : []), ...conflicting].map(fieldConflict);
-  const resolve = (choices: Choices): ConfigVersion => {
+  const resolve = async (choices: Choices): Promise<VersionMerge> => {
+    const merged = await resolveContent(choices);
+    const fieldConflicts = withIds(
+      [...(merged.content === undefined ? ["content" as const] : []), ...conflicting].map((field) => ({
+        field,
+        mine: [mine[field]],
+        theirs: [theirs[field]],
+        combinations: [],
+        suggested: "mine" as const,
+      })),
+    );
     const pick = (field: Conflict["field"]): string => {
       const conflict = fieldConflicts.find((it) => it.field === field);
       if (conflict === undefined) return mine[field] === base?.[field] ? theirs[field] : mine[field];
       return (choiceFor(conflict, choices) === "theirs" ? theirs : mine)[field];
     };
-    const content = text?.resolve(lineConflicts.map((it) => choiceFor(it, choices))) ?? pick("content");
+    const content = merged.content ?? pick("content");
     const pickOther = (name: keyof ConfigVersion["others"]) =>
       changedSide((base ?? mine).others[name], mine.others[name], theirs.others[name]);
-    return {
+    const version = {
       content,
       // The data key belongs to the ciphertext.
       encryptedDataKey: (content === theirs.content ? theirs : mine).encryptedDataKey,
@@ -91,6 +90,13 @@ export function mergeVersions(
       tags: mergeTags(base?.tags ?? "", mine.tags, theirs.tags),
       others: { use: pickOther("use"), effect: pickOther("effect"), schema: pickOther("schema") },
     };
+    const conflicts: Conflict[] = [...fieldConflicts, ...merged.conflicts];
+    const { lostComments } = merged;
+    // The choices by key have no effect if the content conflicts as a whole.
+    const decisive = merged.content === undefined ? fieldConflicts : conflicts;
+    const isOverwriting =
+      decisive.some((it) => choiceFor(it, choices) === "mine") || lostComments.some((it) => !mine.content.includes(it));
+    return { conflicts, choices, version, lostComments, isOverwriting, resolve };
   };
-  return { conflicts: [...fieldConflicts, ...lineConflicts], resolve };
+  return await resolve(initial);
 }

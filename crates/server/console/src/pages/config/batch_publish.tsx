@@ -17,10 +17,10 @@ import { type Draft, drafts, draftTarget, isSameVersion, setDraft } from "../../
 import { typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
-import type { Choice } from "../../merge/text.ts";
-import { type Choices, isOverwriting, mergeVersions, type VersionMerge } from "../../merge/version.ts";
+import type { Choice, Choices } from "../../merge/conflict.ts";
+import { mergeVersions, type VersionMerge } from "../../merge/version.ts";
 import { hasQuorum } from "../../status.ts";
-import { MergeSummary } from "./conflicts.tsx";
+import { MergeSummary, useChosenMerges } from "./conflicts.tsx";
 import { hasMistake } from "./findings.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
@@ -45,14 +45,18 @@ interface Batch {
   rejected: ConfigKey[];
 }
 
-async function loadBatch(signal?: AbortSignal): Promise<Batch> {
+async function loadBatch(choices: Record<string, Choices>, signal?: AbortSignal): Promise<Batch> {
   const batch: Batch = { pending: [], rejected: [] };
   for (const [name, draft] of Object.entries(drafts.peek())) {
     const key = draftTarget(name, draft);
     if (key === undefined) continue;
     const live = await getConfig(key, signal);
-    if (draft.to !== undefined && live !== undefined) batch.rejected.push(key);
-    else batch.pending.push({ name, key, draft, live, merge: mergeVersions(draft.origin, draft, live) });
+    if (draft.to !== undefined && live !== undefined) {
+      batch.rejected.push(key);
+      continue;
+    }
+    const merge = await mergeVersions(key.id, draft.origin, draft, live, choices[name]);
+    batch.pending.push({ name, key, draft, live, merge });
   }
   return batch;
 }
@@ -63,7 +67,7 @@ const reviewId = ({ name, live }: PendingDraft): string => `${name} ${live?.md5}
 
 function Marks({ item, isInvalid }: { item: PendingDraft; isInvalid: boolean }): JSX.Element {
   const { draft, live, merge } = item;
-  const hasConflict = merge.conflicts.length > 0 || draft.isOverwriting === true;
+  const hasConflict = merge.conflicts.length + merge.lostComments.length > 0 || draft.isOverwriting === true;
   return (
     <>
       {draft.to !== undefined && <Badge tone="good">{t("plan_new")}</Badge>}
@@ -76,9 +80,19 @@ function Marks({ item, isInvalid }: { item: PendingDraft; isInvalid: boolean }):
 }
 
 function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }): JSX.Element {
-  const [{ pending, rejected }, setBatch] = useState(initial);
+  const [{ pending: loaded, rejected }, setBatch] = useState(initial);
   const [selected, setSelected] = useState("");
   const [choices, setChoices] = useState<Record<string, Choices>>({});
+  const choicesOf = (item: PendingDraft) => choices[item.name] ?? item.merge.choices;
+  const { merges, ...chosen } = useChosenMerges(
+    useMemo(() => loaded.map((it) => it.merge), [loaded]),
+    choices,
+    (at) => (loaded[at] ? choicesOf(loaded[at]) : {}),
+  );
+  const pending = useMemo(
+    () => loaded.map(({ name, key, draft, live, merge }, at) => ({ name, key, draft, live, merge: merges[at] ?? merge })),
+    [merges],
+  );
   const [note, setNote] = useState("");
   const [error, setError] = useState("");
   const [isBusy, setBusy] = useState(false);
@@ -89,12 +103,11 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   const open = pending[index];
   const viewed = useRef(new Set<string>());
   if (open !== undefined) viewed.current.add(reviewId(open));
-  const choicesOf = (item: PendingDraft) => choices[item.name] ?? {};
   const choose =
     ({ name }: PendingDraft) =>
     (id: string, choice: Choice) =>
       setChoices({ ...choices, [name]: { ...choices[name], [id]: choice } });
-  const versions = useMemo(() => pending.map((it) => it.merge.resolve(choicesOf(it))), [pending, choices]);
+  const versions = useMemo(() => pending.map((it) => it.merge.version), [pending]);
   const typeOf = ({ key, draft }: PendingDraft, at: number) => typeToSend(key.id, (versions[at] ?? draft).type, draft);
   const updated = pending.filter((it) => it.live !== undefined).map((it) => it.key);
   const toWrites = (current: (Config | undefined)[]) =>
@@ -115,7 +128,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   );
   const planned = plan.server.shown?.changes ?? [];
   const overwrites = (it: PendingDraft) =>
-    it.live !== undefined && (it.draft.isOverwriting === true || isOverwriting(it.merge, choicesOf(it)));
+    it.live !== undefined && (it.draft.isOverwriting === true || it.merge.isOverwriting);
 
   const refuse = (item: PendingDraft | undefined, reason: "changedDuringReview" | "reviewBeforeOverwrite") => {
     setSelected(item?.name ?? "");
@@ -127,8 +140,8 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
     // The plan can be newer than the merge, whose precondition covers only the content.
     const current = await Promise.all(pending.map((it) => getConfig(it.key)));
     const changed = pending.find((it, at) => !isSameVersion(it.live, current[at]));
-    if (changed !== undefined) {
-      setBatch(await loadBatch());
+    if (changed !== undefined && (await plan.findOutcome(toWrites(current))) === undefined) {
+      setBatch(await loadBatch(choices));
       return refuse(changed, "changedDuringReview");
     }
     const outcome = await plan.submit(toWrites(current), note);
@@ -140,7 +153,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
     const item = cause instanceof ApiError ? pending[cause.part - 1] : undefined;
     if (item !== undefined) setSelected(item.name);
     if (!isConflict(cause)) return setError(errorMessage(cause));
-    await loadBatch().then(setBatch, () => undefined);
+    await loadBatch(choices).then(setBatch, () => undefined);
     refuse(item, "changedDuringReview");
   };
   const start = () => {
@@ -155,6 +168,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
     drafts: pending.map((it, at) => textDraft(it.key, (versions[at] ?? it.draft).content, typeOf(it, at))),
   });
   const isInvalid = planned.some(hasMistake);
+  const isReady = pending.length > 0 && chosen.isCurrent && plan.isReady;
   const usual = pending.length > 1 ? t("publishAll", { n: pending.length }) : t("publish");
   return (
     <>
@@ -205,9 +219,9 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
         {open !== undefined && <PublishOptions plan={plan} />}
         {open !== undefined && <NoteField note={note} onInput={setNote} />}
       </div>
-      {error !== "" && (
+      {(error || chosen.error) && (
         <div class="review-error">
-          <Alert tone="bad">{error}</Alert>
+          <Alert tone="bad">{error || chosen.error}</Alert>
         </div>
       )}
       <footer>
@@ -218,7 +232,7 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
         <button
           type="button"
           class={pending.some(overwrites) || isInvalid || plan.isEmergency ? "button danger" : "button primary"}
-          disabled={isBusy || pending.length === 0 || !plan.isReady || !isValidNote(note) || !hasQuorum.value}
+          disabled={isBusy || !isReady || !isValidNote(note) || !hasQuorum.value}
           // The second click of a double click could confirm a merge that the user has not seen.
           onClick={(event) => event.detail <= 1 && start()}
         >
@@ -236,7 +250,7 @@ function batchNames(items: { key: ConfigKey }[]): Record<string, string | number
 }
 
 export function BatchDialog({ onClose }: { onClose: () => void }): JSX.Element {
-  const query = useQuery(loadBatch, []);
+  const query = useQuery((signal) => loadBatch({}, signal), []);
   const pending = query.data?.pending ?? [];
   const title =
     pending.length === 0

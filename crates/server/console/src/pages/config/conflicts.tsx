@@ -1,20 +1,43 @@
 // Explains a three-way merge, and lets the user resolve each conflict.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 
+import { errorMessage } from "../../api/client.ts";
 import type { Config } from "../../api/configs.ts";
 import { Alert } from "../../components/alert.tsx";
 import { author } from "../../display_name.ts";
 import { type Draft, isSameVersion } from "../../drafts.ts";
+import { useQuery } from "../../hooks/query.ts";
 import { formatRelativeTime, t } from "../../i18n.ts";
-import { settingName } from "../../merge/line_edits.ts";
-import type { Choice } from "../../merge/text.ts";
-import { choiceFor, type Choices, type Conflict, type VersionMerge } from "../../merge/version.ts";
+import { type Choice, choiceFor, type Choices, type Conflict } from "../../merge/conflict.ts";
+import type { VersionMerge } from "../../merge/version.ts";
 import { fieldLabel } from "./metadata_diff.tsx";
 
 const CONFLICTS_PER_PAGE = 20;
 const MAX_EXCERPT_LENGTH = 4000;
+
+/**
+ * Applies the user's choices to merges, which can take a request. The previous results stay until then.
+ *
+ * @param edition changes whenever the result of `choicesAt` does
+ */
+export function useChosenMerges(merges: VersionMerge[], edition: unknown, choicesAt: (index: number) => Choices) {
+  const latest = useRef({ source: merges, merges });
+  if (latest.current.source !== merges) latest.current = { source: merges, merges };
+  const isChosen = (merge: VersionMerge, at: number) => merge.choices === choicesAt(at);
+  const { error } = useQuery(
+    async (signal) => {
+      const shown = latest.current.merges;
+      if (shown.every(isChosen)) return;
+      const chosen = await Promise.all(shown.map((it, at) => (isChosen(it, at) ? it : it.resolve(choicesAt(at)))));
+      if (!signal.aborted && latest.current.source === merges) latest.current = { source: merges, merges: chosen };
+    },
+    [merges, edition],
+  );
+  const shown = latest.current.merges;
+  return { merges: shown, isCurrent: shown.every(isChosen), error: error === undefined ? "" : errorMessage(error) };
+}
 
 function Excerpt({ lines }: { lines: string[] }): JSX.Element {
   if (lines.length === 0) return <span class="muted">{t("conflictLinesDeleted")}</span>;
@@ -32,21 +55,16 @@ interface ConflictRowProps {
 }
 
 function ConflictRow({ conflict, who, choice, onChoose }: ConflictRowProps): JSX.Element {
-  const { id, field, line, mine, theirs } = conflict;
-  // Two values of the same setting cannot both be kept.
-  const isSameSetting =
-    mine.length === 1 && theirs.length === 1 && settingName(mine.join("")) === settingName(theirs.join(""));
-  const canKeepBoth =
-    line !== undefined && mine.length > 0 && theirs.length > 0 && (!isSameSetting || conflict.suggested === "both");
+  const { id, field, line, key, mine, theirs, combinations } = conflict;
   const option = (value: Choice, label: string) => (
-    <label class="check">
+    <label key={value} class="check">
       <input type="radio" name={id} checked={choice === value} onChange={() => onChoose?.(value)} />
       {label}
     </label>
   );
   return (
     <fieldset class="conflict" disabled={onChoose === undefined}>
-      <legend>{line === undefined ? fieldLabel(field) : t("conflictLine", { n: line })}</legend>
+      <legend>{line === undefined ? key || fieldLabel(field) : t("conflictLine", { n: line })}</legend>
       <div class={choice === "mine" ? "conflict-side" : "conflict-side kept"}>
         {option("theirs", t("keepTheirs", { who }))}
         <Excerpt lines={theirs} />
@@ -55,7 +73,7 @@ function ConflictRow({ conflict, who, choice, onChoose }: ConflictRowProps): JSX
         {option("mine", t("keepMine"))}
         <Excerpt lines={mine} />
       </div>
-      {canKeepBoth && option("both", t("keepBoth"))}
+      {combinations.map((it) => option(it, t(it === "both" ? "keepBoth" : "keepBothMineFirst")))}
     </fieldset>
   );
 }
@@ -75,8 +93,20 @@ export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSum
     return draft.origin === undefined ? null : <Alert tone="warn">{t("deletedSinceDraft")}</Alert>;
   const who = author(live) || t("anotherUser");
   const published = t("publishedSince", { who, when: formatRelativeTime(live.modified) });
-  const { conflicts } = merge;
+  const { conflicts, lostComments } = merge;
+  const comments = lostComments.length > 0 && (
+    <>
+      {t("commentsLost")} <Excerpt lines={lostComments} />
+    </>
+  );
   if (conflicts.length === 0) {
+    if (comments) {
+      return (
+        <Alert tone="warn" title={published}>
+          {comments}
+        </Alert>
+      );
+    }
     if (draft.isOverwriting === true) return <Alert tone="warn">{t("draftOverwrites")}</Alert>;
     const isMerged = draft.origin !== undefined && !isSameVersion(draft.origin, live);
     return isMerged ? <Alert title={published}>{t("mergedCleanly")}</Alert> : null;
@@ -84,7 +114,7 @@ export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSum
   return (
     <>
       <Alert tone="warn" title={published}>
-        {t("mergedWithConflicts", { n: conflicts.length })}
+        {t("mergedWithConflicts", { n: conflicts.length })} {comments}
       </Alert>
       <div class="conflicts">
         {conflicts.slice(0, limit).map((it) => (

@@ -25,6 +25,7 @@ import { hasQuorum } from "../../status.ts";
 import { MetadataFields } from "./content_tab.tsx";
 import { DiscardDialog } from "./discard.tsx";
 import { configHref } from "./links.ts";
+import { findOwnRevision } from "./retry.ts";
 import { hasMistake } from "./findings.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
@@ -86,6 +87,7 @@ export function CreateConfigPage(): JSX.Element {
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
   const [asked, setAsked] = useState<ConfigWrite>();
+  const [attempted, setAttempted] = useState<Draft>();
   const [note, setNote] = useState("");
   const mayWrite = can("w", { namespace: namespace.value, kind: "configs" });
   const shown = drafts.value[draft] ?? EMPTY;
@@ -146,8 +148,12 @@ export function CreateConfigPage(): JSX.Element {
     try {
       await waitForEditor();
       const write = { key, live: undefined, desired: drafts.peek()[draft] ?? EMPTY };
+      // The response to an earlier attempt may have been lost.
+      const revision = attempted === write.desired ? await findOwnRevision([write], undefined) : undefined;
+      if (revision !== undefined) return finish(write, { revision });
       const { changes, refusals, policy, expected } = await planChanges([write], {});
       if (refusals[0] !== undefined) throw refusalError(refusals[0]);
+      setAttempted(write.desired);
       if (policy || changes.some((it) => it.findings.length + it.rollouts.length > 0)) setAsked(write);
       else finish(write, { revision: await applyChanges([write], { note, expected }) });
     } catch (cause) {

@@ -4,13 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { type Config, type ConfigVersion, getConfig } from "../../api/configs.ts";
-import {
-  getGrayVersion,
-  type GrayRelease,
-  type GrayTarget,
-  type GrayVersion,
-  stopGrayRelease,
-} from "../../api/gray.ts";
+import { getGrayVersion, type GrayRelease, type GrayTarget, type GrayVersion } from "../../api/gray.ts";
 import { getHistoryRecord } from "../../api/history.ts";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { configFacts, Facts } from "../../components/facts.tsx";
@@ -20,12 +14,12 @@ import { showError, showToast } from "../../components/toast.tsx";
 import { configDraftKey, type Draft, draftOf, drafts, EMPTY_VERSION, versionOf } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { METADATA_FIELDS } from "../../merge/version.ts";
+import { METADATA_FIELDS } from "../../merge/conflict.ts";
 import { viewConfig } from "./live_config.ts";
 import { MaskedOrPlainDiff, NO_METADATA } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { checkUnchanged, type Proposal } from "./proposal.ts";
+import { type Proposal, stopUnchanged } from "./proposal.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { usePublishPlan } from "./publish_plan.ts";
 import { ReviewDialog } from "./publish_review.tsx";
@@ -147,8 +141,7 @@ function StopDialog({ release, onStopped, onClose }: DialogProps & { onStopped: 
   const names = { name: release.id, namespace: namespaceName(release.namespace) };
   const plan = usePublishPlan([release], { offers: "direct" });
   const stop = async () => {
-    await checkUnchanged(release);
-    await stopGrayRelease(release, note, plan.emergency);
+    await stopUnchanged(release, note, plan.emergency);
     showToast(t("grayStopped", names));
     onStopped();
   };

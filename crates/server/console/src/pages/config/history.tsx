@@ -3,15 +3,16 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import type { ConfigKey } from "../../api/configs.ts";
+import { type ConfigKey, getConfig } from "../../api/configs.ts";
 import { type Change, listHistory, type OldestChange } from "../../api/history.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Facts } from "../../components/facts.tsx";
 import { lazy } from "../../components/lazy.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
+import { showError } from "../../components/toast.tsx";
 import { author, displayName } from "../../display_name.ts";
-import { configDraftKey, draftOf, drafts, ifEdited, setDraft } from "../../drafts.ts";
+import { configDraftKey, draftOf, drafts, ifEdited, setDraft, versionOf } from "../../drafts.ts";
 import { usePagedQuery, useQuery } from "../../hooks/query.ts";
 import { formatDateTime, formatList, formatRelativeTime, t } from "../../i18n.ts";
 import { navigate, queryParam, updateQuery } from "../../router.ts";
@@ -20,6 +21,7 @@ import { configHref } from "./links.ts";
 import { type ShownConfig, useConfigEvents } from "./live_config.ts";
 import { NO_METADATA, ServerDiff } from "./masked_diff.tsx";
 import { VersionDiff } from "./metadata_diff.tsx";
+import { reveal } from "./reveal.tsx";
 import { type EarlierVersion, RollBackToDialog, UndoDialog } from "./rollback.tsx";
 import { describeHistoryEnd, TouchedKeys } from "./touched_keys.tsx";
 import { nextChange, versionAt, versionNamesAt, withEarliest } from "./versions.ts";
@@ -169,16 +171,21 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
   };
   const query = useQuery(load, [chosen?.number, at, all[other]?.number, live?.md5, live?.modified, isHidden]);
   const comparedLive = queryParam("as") === LIVE && !isLive && current !== undefined;
-  const selected = query.data?.after;
   const replacedBy = nextChange(all, at);
   const isRestorable = chosen !== undefined && !chosen.isGray && chosen.operation !== "deleted";
   const earlier = isRestorable && replacedBy && { name: versionName(chosen), replacedBy };
-  // The server does not roll back to a gray release. It holds only content, so its draft keeps the current metadata.
-  const gray = chosen?.isGray && chosen.operation !== "deleted" ? selected : undefined;
-  const grayDraft =
-    live && gray && ifEdited({ ...draftOf(live), content: gray.content, encryptedDataKey: gray.encryptedDataKey });
-  const editGrayVersion = () => {
-    setDraft(configDraftKey(configKey), grayDraft);
+  const isEditable = chosen?.operation !== "deleted" && !isLive && (!isHidden || shown.masking.mayReveal);
+  const editAsDraft = async () => {
+    if (isHidden) await reveal([configKey]);
+    const base = isHidden ? await getConfig(configKey) : live;
+    const { after } = await versionAt(configKey, all, at, base);
+    if (after === undefined) throw new Error(t("versionNotRetained"));
+    // A gray release holds only content, so its draft keeps the current metadata.
+    const { content, encryptedDataKey } = after;
+    const edits = chosen?.isGray ? { content, encryptedDataKey } : versionOf(after);
+    // The draft replaces the version that the user sees. Later ones are merged at its review.
+    const draft = { ...draftOf(base ?? after), ...edits };
+    setDraft(configDraftKey(configKey), base === undefined ? draft : ifEdited(draft));
     navigate(configHref(configKey));
   };
   const compared = all[other];
@@ -238,8 +245,8 @@ export function HistoryTab({ configKey, shown, mayWrite }: HistoryProps): JSX.El
             {t("rollBackToThis")}
           </button>
         )}
-        {mayWrite && grayDraft && !(configDraftKey(configKey) in drafts.value) && (
-          <button type="button" class="button" onClick={editGrayVersion}>
+        {mayWrite && isEditable && !(configDraftKey(configKey) in drafts.value) && (
+          <button type="button" class="button" onClick={() => void editAsDraft().catch(showError)}>
             {t("editAsDraft")}
           </button>
         )}

@@ -9,7 +9,7 @@ import type { Fact } from "../../components/facts.tsx";
 import { formatOf } from "../../formats.ts";
 import { t } from "../../i18n.ts";
 import { detectLineEndings } from "../../line_endings.ts";
-import { type Conflict, METADATA_FIELDS } from "../../merge/version.ts";
+import { type Conflict, METADATA_FIELDS } from "../../merge/conflict.ts";
 
 export const fieldLabel = (field: Conflict["field"]): string => t(field === "type" ? "format" : field);
 

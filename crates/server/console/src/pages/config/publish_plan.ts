@@ -2,13 +2,13 @@
 
 import { useState } from "preact/hooks";
 
-import { type ApiError, hasErrorCode, isBlockedWrite, isConflict } from "../../api/client.ts";
+import { type ApiError, hasErrorCode, isBlockedWrite, isConflict, isPermissionDenied } from "../../api/client.ts";
 import { applyChanges, type ConfigKey, type ConfigWrite } from "../../api/configs.ts";
 import { type Plan, refusalError } from "../../api/plan.ts";
 import { getPolicy } from "../../api/policy.ts";
 import { awaitsReview, createRollout, type Rollout, type Strategy, type StrategyChoice } from "../../api/rollouts.ts";
 import { showToast } from "../../components/toast.tsx";
-import { configDraftKey } from "../../drafts.ts";
+import { configDraftKey, versionOf } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { fromLocalInput, isFuture, toLocalInput } from "../../local_time.ts";
@@ -19,6 +19,7 @@ import { DEFAULT_STEPS, parseSteps, type StepInput } from "./custom_steps.tsx";
 import { isValidReason } from "./note_field.tsx";
 import { parseProbe, withProbe } from "./probe_gate.ts";
 import { isProtected, loadProtection, type Protection, protectionOf } from "./protection.ts";
+import { earlierAttempt, findOwnRevision, findOwnRollout, noteAttempt } from "./retry.ts";
 import { type PlanSource, type ServerPlan, useServerPlan } from "./server_plan.ts";
 
 export type PublishMethod = "now" | "scheduled" | "staged" | "emergency";
@@ -91,6 +92,8 @@ export interface PublishPlan {
   emergency: string | undefined;
   /** The label of the submit button, unless this is an ordinary write. */
   action: string | undefined;
+  /** Returns the outcome of an earlier `submit` of these writes, if it took effect. */
+  findOutcome: (writes: ConfigWrite[]) => Promise<Outcome | undefined>;
   submit: (writes: ConfigWrite[], note: string) => Promise<Outcome>;
 }
 
@@ -213,13 +216,31 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   const isRollout = method !== undefined && !isEmergency && (method !== "now" || isProtected(protection));
   const label = isRollout && protection.approvals > 0 ? "requestApproval" : method && ACTIONS[method];
 
+  const identify = (writes: ConfigWrite[]) => [
+    writes.map(({ key, desired }) => [configDraftKey(key), desired && { ...versionOf(desired), others: undefined }]),
+    server.shown?.expected,
+    isRollout && [strategy, notBefore],
+  ];
+  const findOutcome = async (writes: ConfigWrite[]): Promise<Outcome | undefined> => {
+    const requestId = earlierAttempt(identify(writes));
+    if (requestId === undefined) return undefined;
+    // A user who may not read the result learns it from the repeated request.
+    const find = isRollout
+      ? findOwnRollout(writes, requestId).then((rollout) => rollout && { rollout })
+      : findOwnRevision(writes, server.shown).then((revision) => (revision === undefined ? undefined : { revision }));
+    return await find.catch((error: unknown) => (isPermissionDenied(error) ? undefined : Promise.reject(error)));
+  };
   const send = async (writes: ConfigWrite[], note: string): Promise<Outcome> => {
+    const earlier = await findOutcome(writes);
+    if (earlier !== undefined) return earlier;
     const { endFreeze } = options;
     const expected = await server.confirm(writes);
-    if (!isRollout) return { revision: await applyChanges(writes, { note, emergency, endFreeze, expected }) };
     const request = { writes, strategy, notBefore, reason: note, endFreeze };
-    // Retrying after a lost response finds the same rollout, unless the user has edited the request.
-    return { rollout: await createRollout({ ...request, expected }, md5(nonce + JSON.stringify(request))) };
+    // The server recognizes this ID even if the first request is still in flight.
+    const requestId = md5(nonce + JSON.stringify(request));
+    noteAttempt(identify(writes), requestId);
+    if (isRollout) return { rollout: await createRollout({ ...request, expected }, requestId) };
+    return { revision: await applyChanges(writes, { note, emergency, endFreeze, expected }) };
   };
   return {
     server,
@@ -246,6 +267,7 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     isEmergency,
     emergency,
     action: label && t(label),
+    findOutcome,
     submit: (writes, note) =>
       send(writes, note).catch((error: unknown) => {
         if (isBlockedWrite(error)) policy.refetch();

@@ -28,17 +28,18 @@ import {
 import { checkedFormat, typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
-import { type Choices, isOverwriting, mergeVersions } from "../../merge/version.ts";
+import type { Choices } from "../../merge/conflict.ts";
+import { mergeVersions, type VersionMerge } from "../../merge/version.ts";
 import { navigate } from "../../router.ts";
 import { hasQuorum } from "../../status.ts";
-import { MergeSummary } from "./conflicts.tsx";
+import { MergeSummary, useChosenMerges } from "./conflicts.tsx";
 import { getAudience, recipients, trackDelivery } from "./delivery.ts";
 import { hasMistake } from "./findings.tsx";
 import { GrayTargets, parseTarget, targetInputOf } from "./gray_targets.tsx";
 import { configHref } from "./links.ts";
 import { MetadataDiff } from "./metadata_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
-import { type Proposal, publish, trimDraft } from "./proposal.ts";
+import { isPublished, type Proposal, publish, trimDraft } from "./proposal.ts";
 import { isProtected } from "./protection.ts";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, usePublishPlan } from "./publish_plan.ts";
@@ -53,26 +54,49 @@ const TEXT = {
   promote: { title: "grayPromoteTitle", action: "grayPromote", done: "grayPromoted" },
 } as const;
 
-/** Merges the proposal with the current version, and tracks the user's choices and edits of the result. */
-function useMergedVersion(key: ConfigKey, proposal: Proposal, live: Config | undefined) {
-  const name = configDraftKey(key);
+/** A proposal, and its merge with the current version. */
+interface Reviewed {
+  draft: Draft;
+  live: Config | undefined;
+  merge: VersionMerge;
+}
+
+async function loadReviewed(key: ConfigKey, proposed: Draft | undefined, choices?: Choices): Promise<Reviewed> {
+  const live = await getConfig(key);
+  const draft = proposed ?? drafts.peek()[configDraftKey(key)] ?? draftOf(live ?? EMPTY_VERSION);
+  return { draft, live, merge: await mergeVersions(key.id, draft.origin, draft, live, choices) };
+}
+
+/** Tracks the user's choices and edits of the merged version. */
+function useMergedVersion(key: ConfigKey, proposal: Proposal, initial: Reviewed) {
+  const [{ draft, live, merge: suggested }, setReviewed] = useState(initial);
   /** The proposal including all edits. It is ahead of the rendered state while the user types. */
-  const latest = useRef<Draft>(proposal.draft ?? drafts.peek()[name] ?? draftOf(live ?? EMPTY_VERSION));
-  const [choices, setChoices] = useState<Choices>({});
+  const latest = useRef(draft);
+  const [choices, setChoices] = useState(suggested.choices);
   const [, setEditCount] = useState(0);
-  const draft = useMemo(() => latest.current, [live]);
-  const merge = useMemo(() => mergeVersions(draft.origin, draft, live), [live]);
-  const merged = useMemo(() => merge.resolve(choices), [merge, choices]);
-  const overwrites = draft.isOverwriting === true || isOverwriting(merge, choices);
+  const chosen = useChosenMerges(
+    useMemo(() => [suggested], [suggested]),
+    choices,
+    () => choices,
+  );
+  const merge = chosen.merges[0] ?? suggested;
+  const overwrites = draft.isOverwriting === true || merge.isOverwriting;
   const edit = (content: string) => {
     const origin = live ? versionOf(live) : draft.origin;
-    latest.current = { ...merged, content, origin, isOverwriting: overwrites, isTextChosen: draft.isTextChosen };
-    if (proposal.draft === undefined) setDraft(name, live ? ifEdited(latest.current) : latest.current);
+    latest.current = { ...merge.version, content, origin, isOverwriting: overwrites, isTextChosen: draft.isTextChosen };
+    if (proposal.draft === undefined) setDraft(configDraftKey(key), live ? ifEdited(latest.current) : latest.current);
     setEditCount((count) => count + 1);
   };
+  /** Merges again with the current version. */
+  const reload = async (): Promise<void> => {
+    const next = await loadReviewed(key, latest.current, choices);
+    // The user may have typed in the meantime.
+    if (next.draft === latest.current) setReviewed(next);
+    else await reload();
+  };
   const isEdited = () => latest.current !== draft;
-  const current = () => (isEdited() ? versionOf(latest.current) : merged);
-  return { draft, merge, merged, choices, setChoices, overwrites, edit, isEdited, current };
+  const current = () => (isEdited() ? versionOf(latest.current) : merge.version);
+  return { draft, live, merge, chosen, choices, setChoices, overwrites, edit, reload, isEdited, current };
 }
 
 interface ReviewProps {
@@ -84,11 +108,11 @@ interface ReviewProps {
   onClose: () => void;
 }
 
-function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit: () => void }): JSX.Element {
+function ReviewForm(props: ReviewProps & { reviewed: Reviewed; onEdit: () => void }): JSX.Element {
   const { configKey: key, proposal, onStartGray, onPublished, onClose } = props;
   const { kind, release } = proposal;
-  const [live, setLive] = useState(props.reviewed);
-  const result = useMergedVersion(key, proposal, live);
+  const result = useMergedVersion(key, proposal, props.reviewed);
+  const { live, chosen } = result;
   const [note, setNote] = useState("");
   const [targetInput, setTargetInput] = useState(() => targetInputOf(release?.target));
   const [error, setError] = useState("");
@@ -106,7 +130,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
     canStage: live !== undefined && !isPolicyKey(key),
     // A gray release has the same findings and the same protection as a publish of its content.
     writes: () => [{ key, live, desired: { ...shown, type } }],
-    edition: useMemo(() => ({}), [shown.content, result.merged]),
+    edition: useMemo(() => ({}), [shown.content, result.merge]),
   });
   const planned = plan.server.shown?.changes[0];
   const listeners = audience?.listeners.items ?? [];
@@ -124,15 +148,17 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   const submit = async () => {
     await waitForEditor();
     const now = await getConfig(key);
-    if (!isSameVersion(now, live)) {
-      setLive(now);
-      throw new Error(t("changedDuringReview", { name: key.id }));
-    }
     const version = result.current();
     // The fields that the console does not show keep their latest values.
     const { others } = now ?? version;
     const publication = { key, proposal, live, version: { ...version, others }, target, note, plan };
-    const outcome = await publish({ ...publication, version: { ...publication.version, type } });
+    const typed = { ...publication, version: { ...publication.version, type } };
+    const isRepeated = await isPublished(typed);
+    if (!isRepeated && !isSameVersion(now, live)) {
+      await result.reload();
+      throw new Error(t("changedDuringReview", { name: key.id }));
+    }
+    const outcome = await publish(typed, isRepeated);
     // Keep the draft if the user edited it during the request.
     if (isSameVersion(result.current(), version)) trimDraft(publication);
     onClose();
@@ -146,7 +172,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
     trackDelivery({ key, target, expected: notified?.total ?? 0, message, undo }).catch(() => undefined);
   };
   const fail = async (cause: unknown) => {
-    if (isConflict(cause)) await getConfig(key).then(setLive, () => undefined);
+    if (isConflict(cause)) await result.reload().catch(() => undefined);
     setError(isConflict(cause) ? t("changedDuringReview", { name: key.id }) : errorMessage(cause));
     setBusy(false);
   };
@@ -163,6 +189,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
   const overwrites = result.overwrites && live !== undefined;
   const isRecreating = live === undefined && result.draft.origin !== undefined && !isGray;
   const usual = overwrites ? (isGray ? "grayOverwrite" : "overwrite") : isRecreating ? "recreate" : TEXT[kind].action;
+  const isReady = !isTargetMissing && chosen.isCurrent && plan.isReady;
   const isDangerous = overwrites || plan.isEmergency || (planned !== undefined && hasMistake(planned));
   return (
     <>
@@ -195,7 +222,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
         <DiffView
           names={[t("currentVersion"), t(isGray ? "grayVersion" : "versionToPublish")]}
           before={live?.content ?? ""}
-          after={result.merged.content}
+          after={result.merge.version.content}
           now={() => result.current().content}
           format={format}
           label={t("editorLabel", { name: key.id })}
@@ -208,9 +235,9 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
         <PublishOptions plan={plan} blockedHint={t("grayNeedsRollout")} />
         <NoteField note={note} onInput={setNote} />
       </div>
-      {error !== "" && (
+      {(error || chosen.error) && (
         <div class="review-error">
-          <Alert tone="bad">{error}</Alert>
+          <Alert tone="bad">{error || chosen.error}</Alert>
         </div>
       )}
       <footer ref={footer}>
@@ -226,7 +253,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
         <button
           type="button"
           class={isDangerous ? "button danger" : "button primary"}
-          disabled={isBusy || isTargetMissing || !plan.isReady || !isValidNote(note) || !hasQuorum.value}
+          disabled={isBusy || !isReady || !isValidNote(note) || !hasQuorum.value}
           // The second click of a double click could confirm a merge that the user has not seen.
           onClick={(event) => event.detail <= 1 && start()}
         >
@@ -238,8 +265,8 @@ function ReviewForm(props: ReviewProps & { reviewed: Config | undefined; onEdit:
 }
 
 function LoadedReview(props: ReviewProps & { onEdit: () => void }): JSX.Element {
-  const query = useQuery(async (signal) => ({ live: await getConfig(props.configKey, signal) }), []);
-  return <LoadState query={query}>{({ live }) => <ReviewForm {...props} reviewed={live} />}</LoadState>;
+  const query = useQuery(() => loadReviewed(props.configKey, props.proposal.draft), []);
+  return <LoadState query={query}>{(reviewed) => <ReviewForm {...props} reviewed={reviewed} />}</LoadState>;
 }
 
 export function ReviewDialog(props: ReviewProps): JSX.Element {

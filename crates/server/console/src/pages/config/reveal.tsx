@@ -38,7 +38,12 @@ export const isRevealed = (key: ConfigKey): boolean => revealed.value.has(config
 export async function reveal(keys: readonly ConfigKey[]): Promise<void> {
   const origin = place.peek();
   await mapLimited(keys, recordReveal);
-  if (place.peek() === origin) revealed.value = new Set([...revealed.peek(), ...keys.map(configDraftKey)]);
+  if (place.peek() === origin) showRevealed(keys);
+}
+
+/** Lets the page show the real content of configs whose reveal the server has audited. */
+export function showRevealed(keys: readonly ConfigKey[]): void {
+  revealed.value = new Set([...revealed.peek(), ...keys.map(configDraftKey)]);
 }
 
 interface MaskingNoticeProps {

@@ -65,7 +65,7 @@ export async function versionAt(
   all: Change[],
   index: number,
   live: Config | undefined,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): Promise<Version> {
   const { from, to } = versionNamesAt(all, index);
   const isGray = all[index]?.isGray === true;

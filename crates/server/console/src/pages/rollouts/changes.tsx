@@ -9,16 +9,16 @@ import { Badge } from "../../components/badge.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card } from "../../components/page.tsx";
 import { showError } from "../../components/toast.tsx";
-import { configDraftKey, drafts, setDraft, versionOf } from "../../drafts.ts";
+import { configDraftKey, drafts, EMPTY_VERSION, newDraftKey, setDraft, versionOf } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatNumber, t } from "../../i18n.ts";
-import { METADATA_FIELDS } from "../../merge/version.ts";
+import { METADATA_FIELDS } from "../../merge/conflict.ts";
 import { can } from "../../permissions.ts";
-import { navigate } from "../../router.ts";
+import { href, navigate } from "../../router.ts";
 import { configHref } from "../config/links.ts";
 import { TextDiffView } from "../config/masked_diff.tsx";
 import { Differences, fieldLabel } from "../config/metadata_diff.tsx";
-import { MaskingNotice } from "../config/reveal.tsx";
+import { MaskingNotice, showRevealed } from "../config/reveal.tsx";
 
 const TONES = { create: "good", update: "neutral", remove: "bad" } as const;
 /** Up to this many diffs are open at first. */
@@ -33,21 +33,31 @@ const metadataRows = ({ metadata }: RolloutChange) =>
     return { label: known === undefined ? field : fieldLabel(known), from: before, to: after };
   });
 
-/** Opens the version that was rolled back as a draft. Versions published since then are merged at its review. */
-async function editAsDraft(key: ConfigKey, { diff, metadata }: RolloutChange): Promise<void> {
+/** Opens a change that was rejected or rolled back as a draft. Versions published since are merged at its review. */
+async function editAsDraft(rollout: Rollout, key: ConfigKey, shown: RolloutChange): Promise<void> {
+  // A masked view must never become a draft. The server audits this request as a reveal.
+  const changes = shown.diff?.isMasked ? await getRolloutDiff(rollout.id, true) : [shown];
+  const { diff, metadata, type } = changes.find((it) => it.group === key.group && it.dataId === key.id) ?? shown;
+  if (diff?.isMasked !== false || diff.after === null) throw new Error(t("rolloutContentDropped"));
   const live = await getConfig(key);
-  if (live?.encryptedDataKey === "" && typeof diff?.before === "string" && diff.after !== null) {
-    const [origin, edited] = [
-      { ...versionOf(live), content: diff.before },
-      { ...versionOf(live), content: diff.after },
-    ];
-    for (const { field, before, after } of metadata) {
-      const known = editableField(field);
-      if (known !== undefined) [origin[known], edited[known]] = [before, after];
-    }
-    setDraft(configDraftKey(key), { ...edited, origin });
+  const unchanged = versionOf(live ?? { ...EMPTY_VERSION, type });
+  const origin = { ...unchanged, content: diff.before ?? "" };
+  const edited = { ...unchanged, content: diff.after, encryptedDataKey: "" };
+  for (const { field, before, after } of metadata) {
+    const known = editableField(field);
+    if (known !== undefined) [origin[known], edited[known]] = [before, after];
+  }
+  if (diff.before === null && live === undefined) {
+    const to = { group: key.group, id: key.id };
+    setDraft(newDraftKey(key.namespace, key.group, key.id), { ...edited, to });
+    return navigate(href("new", { ns: key.namespace, ...to }));
+  }
+  // Ciphertext cannot be edited.
+  if (!live?.encryptedDataKey) {
+    setDraft(configDraftKey(key), { ...edited, origin: diff.before === null ? undefined : origin });
   }
   navigate(configHref(key));
+  if (shown.diff?.isMasked) showRevealed([key]);
 }
 
 function Change({
@@ -62,13 +72,15 @@ function Change({
   const [isOpen, setOpen] = useState(isExpanded);
   const { group, dataId: id, operation, type, diff } = change;
   const key = { namespace: rollout.namespace, group, id };
-  // A masked view must never become a draft.
+  const hasDraft = [configDraftKey(key), newDraftKey(key.namespace, group, id)].some((it) => it in drafts.value);
   const isEditable =
-    rollout.state === "rolled_back" &&
-    diff?.isMasked === false &&
+    (rollout.state === "rolled_back" || rollout.state === "rejected") &&
+    operation !== "remove" &&
+    diff?.mayReveal === true &&
     !change.metadata.some((it) => it.field === "encryptedDataKey") &&
-    !(configDraftKey(key) in drafts.value) &&
+    !hasDraft &&
     can("w", { namespace: key.namespace, kind: "configs" });
+  const edit = () => void editAsDraft(rollout, key, change).catch(showError);
   return (
     <details class="rollout-change" open={isOpen} onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
@@ -94,7 +106,7 @@ function Change({
               {t("openConfig")}
             </a>
             {isEditable && (
-              <button type="button" class="button small" onClick={() => void editAsDraft(key, change).catch(showError)}>
+              <button type="button" class="button small" onClick={edit}>
                 {t("editAsDraft")}
               </button>
             )}

@@ -29,8 +29,13 @@ export type ClientCounts = NonNullable<Rollout["clients"]>;
 
 export const isOpen = ({ state }: Rollout): boolean => state === "pending" || state === "running" || state === "paused";
 
+export type RolloutWait = NonNullable<Rollout["waiting"]>;
+
+/** Returns the reason a pending rollout would end in a conflict instead of starting. */
+export const obstacleOf = (it: Rollout): RolloutWait["obstacle"] => it.waiting?.obstacle;
+
 export const awaitsReview = (it: Rollout): boolean =>
-  it.state === "pending" && it.approvals.length < it.requiredApprovals;
+  it.state === "pending" && it.approvals.length < it.requiredApprovals && !obstacleOf(it);
 
 const PATH = "/quorate/v1/rollouts";
 

@@ -62,7 +62,7 @@ export const ROLLOUTS = {
   stepKind_addresses: ["IP addresses", "IP 地址"],
   stepKind_labels: ["Label expression", "标签表达式"],
   bakeTime: ["Bake time", "观察时间"],
-  stepManualOption: ["Then pause", "完成后暂停"],
+  stepManualOption: ["Then pause", "下发后暂停"],
   stepAdd: ["Add step", "添加批次"],
   stepRemove: ["Remove step", "删除批次"],
   approvalRequested: ["{name} is awaiting review. Nothing is published yet.", "{name} 已提交审批，尚未发布。"],
@@ -89,6 +89,7 @@ export const ROLLOUTS = {
     "by {who} changes this configuration and is waiting to start.",
     "由 {who} 提交，将变更此配置，正在等待开始。",
   ],
+  bannerBlocked: ["by {who} cannot start.", "由 {who} 提交，无法开始。"],
 
   rolloutsDescription: [
     "Changes that await approval, are scheduled, or reach clients in steps with automatic rollback.",
@@ -138,6 +139,8 @@ export const ROLLOUTS = {
   waiting_capacity: ["Waiting for other rollouts to finish.", "等待其他发布单结束。"],
   waiting_gates: ["Waiting for the external gates to pass once.", "等待外部门禁首次通过。"],
   waiting_starting: ["Starting.", "即将开始。"],
+  cannotStart: ["The rollout cannot start.", "发布单无法开始。"],
+  submitAgain: ["End this rollout, and submit the change again.", "请结束此发布单，并重新提交变更。"],
   authorCannotApprove: ["You cannot approve your own change.", "你不能审批自己提交的变更。"],
   expiresAt: ["The rollout expires if it has not started by {time}.", "若到 {time} 仍未开始，发布单将过期。"],
   completedAt: ["Published to all clients on {time}.", "已于 {time} 发布给所有客户端。"],
@@ -163,8 +166,8 @@ export const ROLLOUTS = {
     "已手动暂停。门禁仍在运行，仍可触发回滚。",
   ],
   rolloutCause_manual_step: [
-    "This step has passed. Resume the rollout to continue.",
-    "本批已通过，点击“继续”后进入下一阶段。",
+    "This step has paused before its bake time. After you resume, it bakes and continues without asking again.",
+    "本批在观察前暂停。继续后开始观察，通过后自动进入下一阶段。",
   ],
   rolloutCause_freeze: [
     "Paused by a freeze. The rollout resumes when the freeze ends.",
@@ -179,6 +182,11 @@ export const ROLLOUTS = {
   ],
   rolloutCause_key_changed: ["A configuration changed after the rollout was created.", "发布单创建后，配置已被修改。"],
   rolloutCause_key_in_rollout: ["A configuration is in another rollout.", "配置正处于另一个发布单中。"],
+  rolloutCause_author_removed: ["The author's account was removed.", "提交人的账号已被删除。"],
+  rolloutCause_author_denied: [
+    "The author no longer has permission to make this change.",
+    "提交人已没有此变更的权限。",
+  ],
   rolloutCause_invalid: ["The change no longer passes validation.", "变更已无法通过校验。"],
   rolloutCause_policy_changed: ["The rollout no longer satisfies the policy.", "发布单已不符合发布策略。"],
   rolloutCause_promoted: ["A user skipped the remaining steps.", "剩余批次已被手动跳过。"],
@@ -204,10 +212,8 @@ export const ROLLOUTS = {
     "没有客户端监听这些配置，已跳过分批。",
   ],
   approveNotLast: ["The rollout needs further approvals after yours.", "你通过后，还需要其他人审批。"],
-  approveScheduled: [
-    "With your approval, the rollout starts at its scheduled time.",
-    "你通过后，发布单将在预定时间开始。",
-  ],
+  approveWaits: ["Your approval does not start the rollout yet.", "你通过后，发布单暂时不会开始。"],
+  actionOutdated: ["The rollout has changed, and no longer allows this action.", "发布单已变化，不再允许此操作。"],
   approveStarts: ["With your approval, the first step starts.", "你通过后，将开始第一批发布。"],
   approvePublishes: [
     "With your approval, the change is published to all clients.",
@@ -268,7 +274,7 @@ export const ROLLOUTS = {
   stepPercent: ["{n}% of clients", "{n}% 的客户端"],
   stepAllClients: ["All clients", "所有客户端"],
   stepsPerApplication: ["Counts and percentages apply to each application.", "数量和百分比按每个应用分别计算。"],
-  stepManual: ["then pause", "完成后暂停"],
+  pauseThenBake: ["Pause, then bake {time}", "先暂停，继续后观察 {time}"],
   bakeFor: ["Bake {time}", "观察 {time}"],
   stepPassed: ["Passed", "已通过"],
   stepSkipped: ["Skipped", "已跳过"],
@@ -284,6 +290,7 @@ export const ROLLOUTS = {
   clients_previous: ["Previous", "上一版本"],
   viewListeners: ["View listeners", "查看监听者"],
   newVersion: ["New version", "新版本"],
+  baseVersion: ["Version at submission", "提交时的版本"],
   planned_create: ["Create", "新建"],
   planned_update: ["Update", "更新"],
   planned_remove: ["Delete", "删除"],

@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 
 import { type ConfigKey, keyParams } from "../../api/configs.ts";
 import { getPolicy, type KeyPolicy, policyKey } from "../../api/policy.ts";
-import { awaitsReview, listAllRollouts, type Rollout } from "../../api/rollouts.ts";
+import { awaitsReview, listAllRollouts, obstacleOf, type Rollout } from "../../api/rollouts.ts";
 import { Alert } from "../../components/alert.tsx";
 import { displayName } from "../../display_name.ts";
 import { type Query, usePolling, useQuery } from "../../hooks/query.ts";
@@ -47,6 +47,7 @@ function describe(rollout: Rollout): string {
   if (state !== "pending")
     return t(state === "paused" ? "bannerPaused" : "bannerRunning", { n: step ?? 1, all: strategy.steps.length });
   const who = displayName(author) || t("anonymousCaller");
+  if (obstacleOf(rollout)) return t("bannerBlocked", { who });
   if (awaitsReview(rollout)) return t("bannerAwaitingReview", { who });
   return notBefore === null
     ? t("bannerPending", { who })

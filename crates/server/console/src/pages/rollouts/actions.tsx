@@ -3,6 +3,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { hasErrorCode } from "../../api/client.ts";
 import { actOnRollout, awaitsReview, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
@@ -13,9 +14,9 @@ import type { IconName } from "../../components/icon.tsx";
 import { showError, showToast } from "../../components/toast.tsx";
 import { WriteButton } from "../../components/write_controls.tsx";
 import { t } from "../../i18n.ts";
-import { isFuture } from "../../local_time.ts";
 import { isValidNote, noteError } from "../config/note_field.tsx";
 import { changeSummary, rolloutName } from "./labels.tsx";
+import { expiryText, waitText } from "./status.tsx";
 
 /** Before the start, `abort` cancels the rollout, and `resume` waives the first check of the external gates. */
 type Choice = RolloutAction | "cancel" | "waive";
@@ -50,10 +51,19 @@ function toChoice(action: RolloutAction, { state, waiting }: Rollout): Choice {
 const toAction = (choice: Choice): RolloutAction =>
   choice === "cancel" ? "abort" : choice === "waive" ? "resume" : choice;
 
-function approvalEffect({ approvals, requiredApprovals, notBefore, strategy }: Rollout): string {
-  if (approvals.length + 1 < requiredApprovals) return t("approveNotLast");
-  if (isFuture(notBefore)) return t("approveScheduled");
-  return t(strategy.steps.length > 0 ? "approveStarts" : "approvePublishes");
+function offeredChoices(rollout: Rollout): Set<Choice> {
+  const offered = new Set(rollout.actions.map((it) => toChoice(it, rollout)));
+  // Any other approval would have no effect, or end the rollout in a conflict.
+  if (!awaitsReview(rollout)) offered.delete("approve");
+  return offered;
+}
+
+function approvalEffect(rollout: Rollout): string {
+  const next = rollout.waiting?.afterApproval;
+  if (!next) return "";
+  if (next === "approvals") return t("approveNotLast");
+  if (next === "starting") return t(rollout.strategy.steps.length > 0 ? "approveStarts" : "approvePublishes");
+  return `${t("approveWaits")} ${waitText(rollout, next)} ${expiryText(rollout)}`;
 }
 
 interface ConfirmationProps {
@@ -66,20 +76,23 @@ interface ConfirmationProps {
 function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps): JSX.Element {
   const [reason, setReason] = useState("");
   const [skipsSteps, setSkipsSteps] = useState(false);
+  // The page keeps polling the rollout while the dialog is open.
+  const isOffered = offeredChoices(rollout).has(choice);
+  const effect = choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`);
   return (
     <ConfirmDialog
       title={t(`confirm_${choice}`, { id: String(rollout.id) })}
       action={t(`rolloutAction_${choice}`)}
       facts={[namespaceFact(rollout.namespace), { label: t("dataId"), value: changeSummary(rollout), isCode: true }]}
       isDangerous={choice !== "approve" && choice !== "promote" && choice !== "waive"}
-      isReady={isValidNote(reason)}
+      isReady={isOffered && isValidNote(reason)}
       onDone={() => onConfirm(reason.trim(), skipsSteps)}
       onClose={onClose}
     >
       {choice === "approve" && rollout.rolledBackBefore !== undefined && (
         <Alert tone="warn">{t("rolledBackBefore", { id: String(rollout.rolledBackBefore) })}</Alert>
       )}
-      <p>{choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`)}</p>
+      <p>{isOffered ? effect : t("actionOutdated")}</p>
       {choice === "approve" && rollout.strategy.steps.length > 0 && (
         <Checkbox label={t("approveWithoutSteps")} isChecked={skipsSteps} onChange={setSkipsSteps} />
       )}
@@ -95,10 +108,15 @@ function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps
 
 export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onChanged: () => void }): JSX.Element {
   const [confirming, setConfirming] = useState<Confirmed | undefined>(undefined);
-  const offered = new Set(rollout.actions.map((it) => toChoice(it, rollout)));
-  if (!awaitsReview(rollout)) offered.delete("approve");
+  const offered = offeredChoices(rollout);
   const perform = async (choice: Choice, reason = "", skipsSteps = false) => {
-    await actOnRollout(rollout.id, toAction(choice), reason, skipsSteps).finally(onChanged);
+    await actOnRollout(rollout.id, toAction(choice), reason, skipsSteps)
+      .catch((cause: unknown) => {
+        // A revert can also fail for a reason that the page does not show, such as a trimmed history.
+        const isOutdated = hasErrorCode(cause, "rollout_state") && choice !== "revert";
+        throw isOutdated ? new Error(t("actionOutdated"), { cause }) : cause;
+      })
+      .finally(onChanged);
     showToast(t(`rolloutDone_${choice}`, { name: rolloutName(rollout.id) }));
   };
   const select = (choice: Choice) => (event: MouseEvent) => {

@@ -27,6 +27,10 @@ const MAX_EXPANDED = 5;
 /** Returns the console's name of a metadata field, or `undefined` if the console does not edit it. */
 const editableField = (field: string) => METADATA_FIELDS.find((it) => it === (field === "app" ? "application" : field));
 
+/** Names the version that a rollout replaces. */
+const baseName = ({ state, waiting }: Rollout) =>
+  state !== "pending" ? "previousVersion" : waiting?.obstacle === "key_changed" ? "baseVersion" : "currentVersion";
+
 const metadataRows = ({ metadata }: RolloutChange) =>
   metadata.map(({ field, before, after }) => {
     const known = editableField(field);
@@ -97,7 +101,7 @@ function Change({
             <TextDiffView
               id={id}
               type={type}
-              names={[t(rollout.state === "pending" ? "currentVersion" : "previousVersion"), t("newVersion")]}
+              names={[t(baseName(rollout)), t("newVersion")]}
               diff={diff}
             />
           )}

@@ -6,6 +6,7 @@ import {
   awaitsReview,
   type GateResult,
   type GateSpec,
+  obstacleOf,
   type Rollout,
   type Step,
   type StepSelector,
@@ -42,6 +43,7 @@ export const STATE_TONES: Record<Rollout["state"], Tone> = {
 export function StateBadge({ rollout }: { rollout: Rollout }): JSX.Element {
   const { state, notBefore, reverted } = rollout;
   if (reverted !== null) return <Badge>{t("rolloutReverted")}</Badge>;
+  if (obstacleOf(rollout)) return <Badge tone="warn">{t("rolloutEvent_stalled")}</Badge>;
   const isScheduled = state === "pending" && isFuture(notBefore);
   const label = awaitsReview(rollout)
     ? "awaitingReview"
@@ -57,6 +59,10 @@ export function stepName(step: StepSelector): string {
   return step.labels ?? step.addresses?.join(", ") ?? "";
 }
 
+/** A manual step pauses when it begins, and bakes once it is resumed. */
+export const bakeText = ({ manual, bakeMs }: Step): string =>
+  t(manual ? "pauseThenBake" : "bakeFor", { time: formatDuration(bakeMs) });
+
 export const gateName = ({ type, endpoint }: { type: GateSpec["type"]; endpoint?: string | null }): string =>
   endpoint ? `${t(`gate_${type}`)} (${endpoint})` : t(`gate_${type}`);
 
@@ -71,10 +77,7 @@ export function StepChain({ steps }: { steps: Step[] }): JSX.Element {
       {steps.map((step, index) => (
         <li key={`${index + 1}`}>
           <strong>{stepName(step)}</strong>{" "}
-          <span class="muted">
-            {formatDuration(step.bakeMs)}
-            {step.manual && ` · ${t("stepManual")}`}
-          </span>
+          <span class="muted">{step.manual ? bakeText(step) : formatDuration(step.bakeMs)}</span>
         </li>
       ))}
     </ol>

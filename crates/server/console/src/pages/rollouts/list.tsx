@@ -3,7 +3,7 @@
 import type { JSX } from "preact";
 import { useEffect } from "preact/hooks";
 
-import { awaitsReview, isOpen, listAllRollouts, listRollouts, type Rollout } from "../../api/rollouts.ts";
+import { awaitsReview, listAllRollouts, listRollouts, obstacleOf, type Rollout } from "../../api/rollouts.ts";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { Card, Page } from "../../components/page.tsx";
@@ -19,6 +19,8 @@ import { changeSummary, failedGateSummary, rolloutHref, StateBadge, STATE_TONES 
 const POLL_INTERVAL_MS = 3000;
 const FINISHED_STATES = "completed,rolled_back,rejected,cancelled,expired,conflicted";
 const COLUMNS = ["rolloutChange", "namespace", "state", "rolloutProgress", "rolloutAuthor", "rolloutUpdated"] as const;
+
+const isInProgress = (it: Rollout): boolean => !awaitsReview(it) && !obstacleOf(it);
 
 function Progress({ rollout }: { rollout: Rollout }): JSX.Element | null {
   const { state, step, strategy, approvals, requiredApprovals, notBefore, cause } = rollout;
@@ -145,7 +147,8 @@ export function RolloutsPage(): JSX.Element {
         {(all) => (
           <>
             <Section title={t("awaitingReview")} rollouts={all.filter(awaitsReview)} />
-            <Section title={t("rolloutsInProgress")} rollouts={all.filter((it) => isOpen(it) && !awaitsReview(it))} />
+            <Section title={t("rolloutEvent_stalled")} rollouts={all.filter(obstacleOf)} />
+            <Section title={t("rolloutsInProgress")} rollouts={all.filter(isInProgress)} />
             <LoadState query={finished}>
               {(ended) =>
                 all.length + ended.length === 0 ? (

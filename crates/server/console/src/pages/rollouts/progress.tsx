@@ -10,7 +10,7 @@ import { Card } from "../../components/page.tsx";
 import { formatDuration, formatNumber, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
 import { configHref } from "../config/links.ts";
-import { stepName } from "./labels.tsx";
+import { bakeText, stepName } from "./labels.tsx";
 
 /** Returns the current time, and renders again every second while `isTicking`. */
 function useClock(isTicking: boolean): number {
@@ -43,7 +43,8 @@ function stepStatus(rollout: Rollout, step: Step, number: number, now: number): 
     return {
       tone: "warn",
       text: t(cause?.code === "manual_step" ? "stepAwaitsResume" : "rolloutState_paused"),
-      baked: 1,
+      // Resuming restarts the bake time.
+      baked: 0,
     };
   if (bakeEnds === null) return { tone: "info", text: t("stepDelivering"), baked: 0 };
   const left = Math.min(step.bakeMs, bakeEnds - now);
@@ -67,10 +68,7 @@ export function StepsCard({ rollout }: { rollout: Rollout }): JSX.Element {
         </div>
         <strong class={"count" in step || "percent" in step ? undefined : "mono"}>{stepName(step)}</strong>
         <span class="step-status">{text}</span>
-        <span class="cell-note">
-          {t("bakeFor", { time: formatDuration(step.bakeMs) })}
-          {step.manual && ` · ${t("stepManual")}`}
-        </span>
+        <span class="cell-note">{bakeText(step)}</span>
       </li>
     );
   };

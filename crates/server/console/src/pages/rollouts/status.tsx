@@ -2,11 +2,11 @@
 
 import type { JSX } from "preact";
 
-import type { GateResult, RolloutCause, Rollout } from "../../api/rollouts.ts";
+import type { GateResult, RolloutCause, Rollout, RolloutWait } from "../../api/rollouts.ts";
 import { Alert } from "../../components/alert.tsx";
 import { displayName } from "../../display_name.ts";
 import { formatDateTime, language, t } from "../../i18n.ts";
-import { user } from "../../session.ts";
+import { me } from "../../permissions.ts";
 import { AddressList } from "../config/redelivery.tsx";
 import { gateSummary, ServerMessage } from "./gates.tsx";
 import { gateName, STATE_TONES } from "./labels.tsx";
@@ -26,21 +26,41 @@ const CAUSES = [
   "policy_changed",
   "promoted",
 ] as const;
-/** Causes whose message adds a user's comment, or the name of a config or a rule. */
+/** Causes whose message adds the name of a config or a rule. */
 const DETAILED = new Set(["key_changed", "key_in_rollout", "invalid", "policy_changed"]);
+const REMOVED_KEYS = /The rollback removes \d+ key.*/;
+
+/** Describes a reason for which a pending rollout waits, and the freeze that it meets at its start. */
+export function waitText({ waiting, notBefore }: Rollout, code: RolloutWait["code"]): string {
+  const until = waiting?.frozenUntil;
+  if (!until) return t(`waiting_${code}`, { time: formatDateTime(notBefore ?? 0) });
+  const reason = code === "schedule" ? "freeze" : code;
+  return `${t(`waiting_${reason}`)} ${t("frozenUntil", { time: formatDateTime(until) })}`;
+}
+
+export const expiryText = ({ notAfter }: Rollout): string => t("expiresAt", { time: formatDateTime(notAfter) });
 
 function Waiting({ rollout }: { rollout: Rollout }): JSX.Element | null {
-  const { waiting, notBefore, notAfter, author } = rollout;
+  const { waiting, author } = rollout;
   if (!waiting) return null;
+  const { obstacle, message } = waiting;
+  if (obstacle) {
+    const isPermanent = obstacle === "key_changed" || obstacle === "author_removed";
+    return (
+      <Alert tone="warn" title={t("cannotStart")}>
+        {t(`rolloutCause_${obstacle}`)} {isPermanent ? t("submitAgain") : expiryText(rollout)}
+        {/* Only the server's message names the config. */}
+        {obstacle.startsWith("key_") && <ServerMessage text={message} />}
+      </Alert>
+    );
+  }
   // The server's message about the gates can say what to do, so a translation never replaces it.
   const code = WAITS.find((it) => it === waiting.code && (it !== "gates" || language.value !== "en"));
   return (
-    <Alert
-      title={code === undefined ? waiting.message : t(`waiting_${code}`, { time: formatDateTime(notBefore ?? 0) })}
-    >
-      {code === "approvals" && author === user.value && `${t("authorCannotApprove")} `}
-      {code === "gates" && <span lang="en">{waiting.message} </span>}
-      {t("expiresAt", { time: formatDateTime(notAfter) })}
+    <Alert title={code === undefined ? message : waitText(rollout, code)}>
+      {code === "approvals" && author === me.value?.user && `${t("authorCannotApprove")} `}
+      {code === "gates" && <span lang="en">{message} </span>}
+      {expiryText(rollout)}
     </Alert>
   );
 }
@@ -92,12 +112,15 @@ export function RolloutStatus({ rollout }: { rollout: Rollout }): JSX.Element | 
   if (cause === null) return null;
   if (cause.gate !== null) return <GateCause rollout={rollout} cause={cause} gate={cause.gate} />;
   const code = CAUSES.find((it) => it === cause.code);
-  const restartAddresses = cause.restartAddresses ?? [];
-  const showsMessage = code === undefined || DETAILED.has(code) || restartAddresses.length > 0;
+  // The server records an author's loss of access with the code of a policy change.
+  if (code === "policy_changed" && cause.message.startsWith("The author "))
+    return <Alert tone={STATE_TONES[state]} title={t("rolloutCause_author_denied")} />;
+  // Of an abort's message, the title and the timeline have all but the advice about removed keys.
+  const detail = code === undefined || DETAILED.has(code) ? cause.message : REMOVED_KEYS.exec(cause.message)?.[0];
   return (
     <Alert tone={STATE_TONES[state]} title={code && t(`rolloutCause_${code}`)}>
       {state === "rolled_back" && t("rolledBackText")}
-      {showsMessage && <span lang="en"> {withoutRestarts(cause.message)}</span>}
+      {detail && <span lang="en"> {detail}</span>}
     </Alert>
   );
 }

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 
-import type { Rollout, TimelineEntry } from "../../api/rollouts.ts";
+import { obstacleOf, type Rollout, type TimelineEntry } from "../../api/rollouts.ts";
 import { Badge, type Tone } from "../../components/badge.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { Card } from "../../components/page.tsx";
@@ -15,6 +15,7 @@ import { failedGateSummary, STATE_TONES, stepName } from "./labels.tsx";
 export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
   const { approvals, requiredApprovals, state } = rollout;
   const missing = requiredApprovals - approvals.length;
+  const pendingNote = obstacleOf(rollout) ? "cannotStart" : "approvalsMissing";
   const count = (
     <Badge tone={missing > 0 ? "neutral" : "good"}>
       {t("countOf", { n: approvals.length, all: requiredApprovals })}
@@ -32,7 +33,7 @@ export function ApprovalsCard({ rollout }: { rollout: Rollout }): JSX.Element {
             </span>
           </li>
         ))}
-        {missing > 0 && <li class="muted">{t(state === "pending" ? "approvalsMissing" : "approvalsNotGiven")}</li>}
+        {missing > 0 && <li class="muted">{t(state === "pending" ? pendingNote : "approvalsNotGiven")}</li>}
       </ul>
     </Card>
   );

@@ -71,7 +71,7 @@ test("strategies, gates and weekly freezes are edited without JSON", async () =>
   await field(form, "Endpoint").fill("metrics");
   await field(form, "Query").fill("errors");
   await button(form, "Apply").click();
-  await form.getByText("Gate 2 (max): set min, max or both").waitFor();
+  await form.locator(".field .error").getByText("Set at least one bound.").waitFor();
   await field(form, "Maximum").pressSequentially("0.05");
   await assertAccessible(page);
   await submit(form, "Apply");

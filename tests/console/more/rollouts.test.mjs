@@ -64,12 +64,12 @@ test("a staged publish reaches one client, waits at a manual step, completes and
   await field(form.getByRole("group", { name: "Step 1" }), "Then pause").check();
   await field(form, "Bake time").first().fill("soon");
   await button(form, "Start rollout").click();
-  await form.getByText("strategy.steps[0].bake").waitFor();
+  await form.getByText("A duration such as 5m").waitFor();
   for (const bake of await field(form, "Bake time").all()) await bake.fill("2s");
   await assertAccessible(page);
   await confirm(form, "Start rollout");
 
-  await page.getByText("This step has passed. Resume the rollout to continue.").waitFor(ROLLOUT_TIMEOUT);
+  await page.getByText("This step has paused before its bake time.").waitFor(ROLLOUT_TIMEOUT);
   assert.deepEqual(contents(clients), ["new", "old", "old", "old"]);
   await card(page, "Clients by version").getByText("1 25%").waitFor();
   await card(page, "Gates").getByRole("listitem").filter({ hasText: "Delivery" }).getByText("Pass").waitFor();

@@ -6,6 +6,7 @@ import type { Sent } from "./exact.ts";
 import type { Schemas } from "./schema.ts";
 
 export type Freeze = NonNullable<PolicyStatus["freeze"]>;
+export type FreezeScope = NonNullable<PolicyStatus["freezeScope"]>;
 export type KeyPolicy = NonNullable<PolicyStatus["key"]>;
 export type PolicyStatus = Schemas["Policy"];
 

@@ -56,7 +56,9 @@ export const POLICIES = {
   policyEndsFreeze: ["This change ends a freeze early.", "此变更会提前解除封网。"],
   noFreezes: ["No freezes.", "没有封网时段。"],
   freezeWeekly: ["Every week, {window} UTC{offset}", "每周 {window} UTC{offset}"],
+  freezeWithoutStart: ["Until {time}", "至 {time}"],
   freezeOver: ["Ended", "已结束"],
+  freezeAlreadyOver: ["The freeze has already ended.", "封网已结束。"],
 
   freeze: ["Freeze", "封网"],
   freezeAction: ["Freeze…", "封网…"],
@@ -84,6 +86,12 @@ export const POLICIES = {
   freezeReason: ["Reason (optional)", "原因（可选）"],
   freezeAdded: ["Added a freeze of {namespace} until {time}.", "已为 {namespace} 添加封网，至 {time} 结束。"],
   frozenUntil: ["Frozen until {time}.", "封网至 {time}。"],
+  partlyFrozenUntil: ["Partly frozen until {time}.", "部分配置封网至 {time}。"],
+  freezeAppliesTo: ["The freeze applies to: {list}.", "封网范围：{list}。"],
+  freezeAppliesToNone: ["The freeze applies to none of your configurations.", "你的配置均不在封网范围内。"],
+  freezeAllConfigs: ["all configurations", "所有配置"],
+  freezeExcept: ["{name}, except {list}", "{name}（{list} 除外）"],
+  freezeExemptsDubbo: ["Dubbo can still publish its mappings and metadata.", "Dubbo 仍可发布其映射和元数据。"],
 
   approvalRequired: ["Approval required", "需要审批"],
   rolloutRequired: ["Staged rollout required", "需要分批发布"],
@@ -106,9 +114,7 @@ export const POLICIES = {
     "最多 64 个字符，只能包含字母、数字、- 和 _，且不能为 default 或 none。",
   ],
   strategyOnUnknown: ["If a gate has no result", "门禁没有结果时"],
-  stepIncomplete: ["Step {n} needs valid clients and a bake time.", "请填写第 {n} 批的客户端和观察时间。"],
   gateAdd: ["Add gate", "添加门禁"],
-  gateNumber: ["Gate {n}", "门禁 {n}"],
   gateType: ["Type", "类型"],
   gatesBuiltIn: [
     "The delivery and client health gates run even if they are not listed.",
@@ -155,7 +161,16 @@ export const POLICIES = {
     "Rule {n} matches no existing configuration.",
     "规则 {n} 未匹配任何现有配置，请检查分组和 Data ID。",
   ],
-  policyFreezesUnused: ["No rule has freezes enabled.", "没有规则启用封网，封网时段不会生效。"],
+  policyFreezesUnused: [
+    "A freeze has no effect, because no rule has freezes enabled.",
+    "没有规则启用封网，封网时段不会生效。",
+  ],
+  problem_group_unprotected: ["No rule of the policy covers group {name}", "发布策略没有适用于分组 {name} 的规则"],
+  problemGroupUnprotected: ["Its configurations can change without approval.", "其配置无需审批即可变更。"],
+  problemAddRule: [
+    "Add a rule for the group. To leave the group open, give that rule no approvals.",
+    "请为该分组添加规则。如无需审批，请将审批人数设为 0。",
+  ],
   policyNeedsEnforce: [
     "Approvals need the auth mode enforce. Until then, only an emergency can change protected configurations or the policy.",
     "审批需要 enforce 鉴权模式。在此之前，受保护的配置和策略只能紧急发布。",
@@ -164,17 +179,23 @@ export const POLICIES = {
   policyField_dataId: ["Letters, digits and _ - . : *", "只能包含字母、数字和 _ - . : *"],
   policyField_approvals: ["An integer from 0 to 10.", "须为 0 到 10 的整数。"],
   policyField_strategy: ["The name of a strategy in this policy.", "须为本策略中的分批方案名称。"],
-  policyField_count: ["A larger number than in the earlier steps.", "须为正整数，且大于之前的批次。"],
+  policyField_count: ["An integer from 1, larger than in the earlier steps.", "须为正整数，且大于之前的批次。"],
   policyField_percent: [
-    "Percentages must increase, and only the last step has 100.",
-    "百分比须逐批递增，且仅最后一批为 100。",
+    "An integer from 1, larger than in the earlier steps. Only the last step has 100.",
+    "须为正整数，且大于之前的批次，仅最后一批为 100。",
   ],
-  policyField_bake: [
-    "A duration such as 5m, from the server's minimum to 24h.",
-    "须为 5m 这样的时长，不短于服务器的下限，且不超过 24h。",
+  bakeRange: ["A duration such as 5m, from {min} to 24h.", "须为 5m 这样的时长，从 {min} 到 24h。"],
+  bakeNeedsOneUnit: ["A duration with one unit, such as 90m.", "须为只有一个单位的时长，例如 90m。"],
+  policyField_addresses: [
+    "IP addresses without ports, at most 1,000 in all steps.",
+    "须为不带端口的 IP 地址，所有批次合计最多 1000 个。",
   ],
   policyField_labels: ["An expression such as zone=a&&canary=yes.", "须为 zone=a&&canary=yes 这样的表达式。"],
   policyField_gates: ["A list of at most 5 gates.", "须为列表，最多 5 个门禁。"],
+  policyField_type: [
+    "A type of gate. Client health can be listed only once.",
+    "须为门禁类型，且“客户端健康”最多一个。",
+  ],
   policyField_path: ["A URL path such as /health.", "须为 /health 这样的 URL 路径。"],
   policyField_port: ["From 1 to 65535. The default is the instance's port.", "须为 1 到 65535，默认为实例的端口。"],
   policyField_endpoint: ["The name of an endpoint under Integrations.", "须为“集成”页面中的端点名称。"],
@@ -186,4 +207,11 @@ export const POLICIES = {
   ],
   policyField_maxLossPercent: ["An integer from 0 to 100. The default is 10.", "须为 0 到 100 的整数，默认为 10。"],
   policyField_utcOffset: ["Enter an offset such as +08:00.", "请输入 +08:00 这样的偏移。"],
+  policyField_notBefore: ["Enter a time within a year, outside any freeze.", "请输入一年以内且不在封网期间的时间。"],
+  policyUnknownField: ["Unknown field.", "未知字段。"],
+  correctMarkedField: ["Correct the marked field.", "请更正标出的字段。"],
+  strategyEndpointUnusable: [
+    "A gate of the strategy names an endpoint that this namespace does not have. Check the Integrations page.",
+    "分批方案的门禁使用了此命名空间没有的端点，请检查“集成”页面。",
+  ],
 } as const;

@@ -1,6 +1,7 @@
 // Edits the steps of a staged rollout or of a named strategy.
 
 import type { JSX } from "preact";
+import { useId } from "preact/hooks";
 
 import type { StepSelector, TypedStrategy } from "../../api/rollouts.ts";
 import { addressSpellings, parseAddressList } from "../../client_addresses.ts";
@@ -8,6 +9,7 @@ import { Checkbox } from "../../components/checkbox.tsx";
 import { Icon } from "../../components/icon.tsx";
 import { t } from "../../i18n.ts";
 import { asText, type JsonObject } from "../../json.ts";
+import { errorIn, type InvalidField } from "./invalid_field.ts";
 
 const KINDS = ["count", "percent", "addresses", "labels"] as const;
 const PLACEHOLDERS = { count: "1", percent: "25", addresses: "10.0.0.7, 10.0.0.8", labels: "zone=a&&canary=yes" };
@@ -47,13 +49,11 @@ function parseSelector({ kind, value }: StepInput): StepSelector | undefined {
   return kind === "count" ? { count: Number(text) } : { percent: Number(text) };
 }
 
-/** Returns `undefined` while a step is incomplete. The server checks the ranges and the order. */
+/** Returns `undefined` while a step selects no clients. The server checks the ranges, the order and the bake times. */
 export function parseSteps(inputs: StepInput[]): TypedStrategy | undefined {
   const steps = inputs.flatMap((it) => {
     const selector = parseSelector(it);
-    return selector === undefined || it.bake.trim() === ""
-      ? []
-      : [{ ...selector, bake: it.bake.trim(), manual: it.manual }];
+    return selector === undefined ? [] : [{ ...selector, bake: it.bake.trim(), manual: it.manual }];
   });
   return steps.length === inputs.length ? { steps } : undefined;
 }
@@ -63,10 +63,17 @@ interface RowProps {
   number: number;
   /** The last step always selects all clients. */
   isLast: boolean;
+  invalid: InvalidField | undefined;
   onChange: (step: StepInput | undefined) => void;
 }
 
-function Row({ step, number, isLast, onChange }: RowProps): JSX.Element {
+function Row({ step, number, isLast, invalid, onChange }: RowProps): JSX.Element {
+  const errorId = useId();
+  const error =
+    parseSelector(step) === undefined
+      ? { name: step.kind, text: t(`policyField_${step.kind}`) }
+      : errorIn(invalid, `steps[${number - 1}]`);
+  const marks = (name: string) => error?.name === name && { "aria-invalid": true, "aria-describedby": errorId };
   const toKind = (value: string) => KINDS.find((it) => it === value) ?? step.kind;
   return (
     <div class="custom-step" role="group" aria-label={t("stepNumber", { n: number })}>
@@ -88,7 +95,7 @@ function Row({ step, number, isLast, onChange }: RowProps): JSX.Element {
           </select>
           <input
             aria-label={t(`stepKind_${step.kind}`)}
-            aria-invalid={step.value !== "" && parseSelector(step) === undefined}
+            {...marks(step.kind)}
             placeholder={PLACEHOLDERS[step.kind]}
             spellcheck={false}
             value={step.value}
@@ -96,35 +103,42 @@ function Row({ step, number, isLast, onChange }: RowProps): JSX.Element {
           />
         </>
       )}
-      <label class="check nowrap">
-        {t("bakeTime")}
-        <input
-          placeholder="5m"
-          value={step.bake}
-          onInput={(event) => onChange({ ...step, bake: event.currentTarget.value })}
-        />
-      </label>
+      {/* The fields are in the order of events: a manual step pauses before it bakes. */}
       <Checkbox
         label={t("stepManualOption")}
         isChecked={step.manual}
         onChange={(manual) => onChange({ ...step, manual })}
       />
+      <label class="check nowrap">
+        {t("bakeTime")}
+        <input
+          {...marks("bake")}
+          placeholder="5m"
+          value={step.bake}
+          onInput={(event) => onChange({ ...step, bake: event.currentTarget.value })}
+        />
+      </label>
       {!isLast && (
         <button type="button" class="quiet square" aria-label={t("stepRemove")} onClick={() => onChange(undefined)}>
           <Icon name="close" />
         </button>
       )}
+      {error && (
+        <small id={errorId} class="error">
+          {error.text}
+        </small>
+      )}
     </div>
   );
 }
 
-export function CustomSteps({
-  steps,
-  onChange,
-}: {
+interface CustomStepsProps {
   steps: StepInput[];
+  invalid: InvalidField | undefined;
   onChange: (steps: StepInput[]) => void;
-}): JSX.Element {
+}
+
+export function CustomSteps({ steps, invalid, onChange }: CustomStepsProps): JSX.Element {
   const replace = (index: number) => (step: StepInput | undefined) =>
     onChange(step === undefined ? steps.toSpliced(index, 1) : steps.with(index, step));
   const add = () => onChange(steps.toSpliced(-1, 0, { kind: "percent", value: "", bake: "5m", manual: false }));
@@ -136,6 +150,7 @@ export function CustomSteps({
           step={step}
           number={index + 1}
           isLast={index === steps.length - 1}
+          invalid={invalid}
           onChange={replace(index)}
         />
       ))}

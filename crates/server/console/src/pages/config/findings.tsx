@@ -10,6 +10,7 @@ import { Alert } from "../../components/alert.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { configDraftKey } from "../../drafts.ts";
 import { t, translateServerText } from "../../i18n.ts";
+import { explainPolicyWarning } from "../policy/warnings.ts";
 import { rolloutHref } from "../rollouts/labels.tsx";
 
 export function dryRunFailure(error: unknown): string {
@@ -55,6 +56,7 @@ export function RolloutsUnchecked({ error }: { error: unknown }): JSX.Element {
 
 export function explainFinding({ code, text, line, column, format }: Finding): string {
   if (code === "unmatched_rule") return t("ruleUnmatched", { rule: text.replace(/ matches no .*/, "") });
+  if (code === "policy") return explainPolicyWarning(text);
   if (format && line) return `${t("invalidSyntax", { format: format.toUpperCase(), n: line })} ${explainSyntaxError(text)}`;
   const reason = translateServerText(text, `finding_${code}`);
   return line ? explainWarning({ line, column: column ?? 1, code, text: reason }) : reason;

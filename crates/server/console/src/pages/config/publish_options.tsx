@@ -56,7 +56,7 @@ function StagedFields({ plan, canSchedule }: { plan: PublishPlan; canSchedule: b
         {strategy !== undefined && <StepChain steps={strategy.steps} />}
       </div>
       {input.strategy === CUSTOM_STRATEGY && (
-        <CustomSteps steps={input.steps} onChange={(steps) => change({ steps })} />
+        <CustomSteps steps={input.steps} invalid={plan.invalid} onChange={(steps) => change({ steps })} />
       )}
       <Field
         label={t("probePath")}

@@ -16,6 +16,7 @@ import { md5 } from "../../md5.ts";
 import { navigate } from "../../router.ts";
 import { rolloutHref, rolloutName } from "../rollouts/labels.tsx";
 import { DEFAULT_STEPS, parseSteps, type StepInput } from "./custom_steps.tsx";
+import { explainField, type InvalidField } from "./invalid_field.ts";
 import { isValidReason } from "./note_field.tsx";
 import { parseProbe, withProbe } from "./probe_gate.ts";
 import { isProtected, loadProtection, type Protection, protectionOf } from "./protection.ts";
@@ -83,6 +84,8 @@ export interface PublishPlan {
   change: (part: Partial<PlanInput>) => void;
   startError: string | undefined;
   probeError: string | undefined;
+  /** The field that the server has rejected, until the user edits the form. */
+  invalid: InvalidField | undefined;
   /** The configs of a staged change that no client listens to. */
   unheard: ConfigKey[];
   isReady: boolean;
@@ -184,6 +187,9 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     [keys.map(configDraftKey).join(" ")],
   );
   const [typed, setTyped] = useState<Partial<PlanInput>>({});
+  const [rejected, setRejected] = useState<InvalidField & { typed: Partial<PlanInput> }>();
+  const invalid = rejected?.typed === typed ? rejected : undefined;
+  const errorAt = (path: RegExp) => (invalid && path.test(invalid.field) ? explainField(invalid) : undefined);
   const [nonce] = useState(() => crypto.getRandomValues(new Uint32Array(4)).join("-"));
   const protection = unplanned.data ?? protectionOf(server.shown);
   const refusals = listRefusals(server.shown, protection);
@@ -208,8 +214,8 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
   };
   const isTimed = method === "scheduled" || (method === "staged" && input.start !== "");
   const notBefore = isTimed ? fromLocalInput(input.start) : undefined;
-  const startError = isTimed ? checkStart(notBefore, protection) : undefined;
-  const probeError = checkProbe(input, protection);
+  const startError = isTimed ? (checkStart(notBefore, protection) ?? errorAt(/^notBefore/)) : undefined;
+  const probeError = checkProbe(input, protection) ?? errorAt(/^strategy\.gates/);
   const strategy = method === "staged" ? chooseStrategy(input, strategies) : undefined;
   const isEmergency = method === "emergency";
   const emergency = isEmergency ? input.emergencyReason.trim() : undefined;
@@ -254,6 +260,7 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
       setTyped(({ start, ...rest }) => ({ ...rest, ...(!part.method && start !== undefined && { start }), ...part })),
     startError,
     probeError,
+    invalid,
     unheard: server.shown ? findUnheard(server.shown) : [],
     isReady:
       method !== undefined &&
@@ -270,6 +277,14 @@ export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions 
     findOutcome,
     submit: (writes, note) =>
       send(writes, note).catch((error: unknown) => {
+        if (hasErrorCode(error, "invalid_request")) {
+          const { field = "" } = error.details;
+          if (field.endsWith(".endpoint")) throw new Error(t("strategyEndpointUnusable"), { cause: error });
+          if (/^(notBefore|strategy\.(steps\[|gates))/.test(field)) {
+            setRejected({ field, message: error.message, typed });
+            throw new Error(t("correctMarkedField"), { cause: error });
+          }
+        }
         if (isBlockedWrite(error)) policy.refetch();
         if (isBlockedWrite(error) || isConflict(error)) server.refetch();
         // A conflict that names no change is not a failed precondition, so the dialog must show its reason.

@@ -146,6 +146,13 @@ export function problemText(problem: Problem): ProblemText {
       return credentialText(subject);
     case "rollout":
       return rolloutText(code, subject);
+    case "group":
+      return {
+        title: t("problem_group_unprotected", { name: `${subject.namespace}/${subject.group}` }),
+        cause: t("problemGroupUnprotected"),
+        nextStep: t("problemAddRule"),
+        to: href("policy", { ns: subject.namespace }),
+      };
     case "backup":
       return {
         title: t("problem_backup_failing"),

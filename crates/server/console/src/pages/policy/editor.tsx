@@ -24,7 +24,7 @@ import { PublishOptions } from "../config/publish_options.tsx";
 import { openRollout, usePublishPlan } from "../config/publish_plan.ts";
 import { CheckResult } from "./check_result.tsx";
 import { StrategyEditor } from "./strategy_editor.tsx";
-import { FreezesCard, RulesCard } from "./tables.tsx";
+import { FreezesCard, isRuleField, RulesCard } from "./tables.tsx";
 
 const STARTER: PolicyDocument = { rules: [{ group: "*", approvals: 1, freeze: true }], exemptDubbo: true };
 const DEBOUNCE_MS = 300;
@@ -98,6 +98,8 @@ export function PolicyEditor({ namespace, onClose, ...props }: EditorProps): JSX
   shown.current = query.data?.check ?? shown.current;
   const check = query.data?.content === content ? query.data.check : undefined;
   const policy = parsePolicy(content);
+  const error = shown.current?.error;
+  const ruleError = policy && error && isRuleField(error) ? error : undefined;
   const denial =
     content === base?.content ? t("policyUnchanged") : check?.error === null ? undefined : t("policyNotValidYet");
   const actions = (
@@ -121,9 +123,9 @@ export function PolicyEditor({ namespace, onClose, ...props }: EditorProps): JSX
     >
       <div class="policy-editor">
         <div class="rollout-column">
-          {policy !== undefined && <RulesCard policy={policy} onChange={(it) => edit(toText(it))} />}
+          {policy && <RulesCard policy={policy} invalid={ruleError} onChange={(it) => edit(toText(it))} />}
           {query.error !== undefined && <Alert tone="warn">{errorMessage(query.error)}</Alert>}
-          {shown.current && <CheckResult {...shown.current} />}
+          {shown.current && !ruleError && <CheckResult {...shown.current} />}
           {policy !== undefined && <StrategyEditor policy={policy} onChange={(it) => edit(toText(it))} />}
           {policy !== undefined && <FreezesCard policy={policy} onChange={(it) => edit(toText(it))} />}
         </div>

@@ -3,8 +3,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { isConflict } from "../../api/client.ts";
 import { addFreeze, endFreezes, type FreezeWindow, getPolicy, type PolicyStatus } from "../../api/policy.ts";
 import { getRollout } from "../../api/rollouts.ts";
+import { Alert } from "../../components/alert.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { namespaceFact } from "../../components/facts.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
@@ -14,10 +16,21 @@ import { formatDateTime, t } from "../../i18n.ts";
 import { isValidNote, NoteField } from "../config/note_field.tsx";
 import { openRollout } from "../config/publish_plan.ts";
 import { FreezeForm } from "./freeze_form.tsx";
+import { scopeText } from "./freeze_scope.tsx";
+
+/** Only an administrator of the whole namespace is sure to see every rule. */
+const completeScope = (policy: PolicyStatus | undefined) =>
+  policy?.exists && policy.canBypass ? policy.freezeScope : null;
+
+function describeScope(policy: PolicyStatus): string {
+  const scope = completeScope(policy);
+  return scope ? scopeText(scope) : t(policy.exists ? "freezeByRules" : "freezeCreatesPolicy");
+}
 
 export function FreezeDialog({ namespace, onClose }: { namespace: string; onClose: () => void }): JSX.Element {
   const policy = useQuery((signal) => getPolicy(namespace, signal), []).data;
   const names = { namespace: namespaceName(namespace) };
+  const isPointless = completeScope(policy)?.frozen.length === 0;
   const freeze = async (window: FreezeWindow) => {
     await addFreeze(namespace, window);
     const time = window.until && formatDateTime(Date.parse(window.until));
@@ -28,13 +41,15 @@ export function FreezeDialog({ namespace, onClose }: { namespace: string; onClos
       title={t("freezeTitle", names)}
       action={t("freeze")}
       facts={[namespaceFact(namespace)]}
+      isReady={!isPointless}
       onDone={freeze}
       onClose={onClose}
     >
       <p>
-        {t("freezeText")} {policy && t(policy.exists ? "freezeByRules" : "freezeCreatesPolicy")}{" "}
+        {t("freezeText")} {policy && !isPointless && describeScope(policy)}{" "}
         {Boolean(policy?.policyApprovals) && t("freezeEndNeedsApproval")}
       </p>
+      {isPointless && <Alert tone="warn">{t(policy?.error ? "policyInvalidTitle" : "policyFreezesUnused")}</Alert>}
     </FreezeForm>
   );
 }
@@ -43,7 +58,10 @@ export function UnfreezeDialog({ status, onClose }: { status: PolicyStatus; onCl
   const [note, setNote] = useState("");
   const needsApproval = status.policyApprovals > 0;
   const unfreeze = async () => {
-    const rollout = await endFreezes(status.namespace, note);
+    const rollout = await endFreezes(status.namespace, note).catch(async (cause: unknown) => {
+      const isOver = isConflict(cause) && (await getPolicy(status.namespace)).freeze === null;
+      throw isOver ? new Error(t("freezeAlreadyOver"), { cause }) : cause;
+    });
     if (rollout !== null) openRollout(await getRollout(rollout));
   };
   return (

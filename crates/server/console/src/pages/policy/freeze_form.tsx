@@ -15,6 +15,7 @@ import { isValidNote, noteError } from "../config/note_field.tsx";
 const DAY_MS = 86_400_000;
 const DAYS = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"] as const;
 const TIME = /^(([01]\d|2[0-3]):[0-5]\d|24:00)$/;
+const OFFSET = /^[+-]((0\d|1[0-3]):[0-5]\d|14:00)$/;
 
 /** The server also accepts full names, in any letter case. */
 const findDay = (text: string) => DAYS.find((it) => it.toLowerCase() === text.slice(0, 3).toLowerCase());
@@ -30,10 +31,11 @@ function formatBound(text: string | undefined, format: (ms: number) => string): 
   return Number.isNaN(ms) ? asText(text) : format(ms);
 }
 
-export const describeFreeze = ({ from, until, weekly, utcOffset: offset = "" }: FreezeWindow): string =>
-  weekly === undefined
-    ? `${formatBound(from, formatDateTime)} – ${formatBound(until, formatDateTime)}`
-    : t("freezeWeekly", { window: asText(weekly).replace(/[a-z]+/gi, dayName), offset });
+export function describeFreeze({ from, until, weekly, utcOffset: offset = "" }: FreezeWindow): string {
+  if (weekly !== undefined) return t("freezeWeekly", { window: asText(weekly).replace(/[a-z]+/gi, dayName), offset });
+  const time = formatBound(until, formatDateTime);
+  return from === undefined ? t("freezeWithoutStart", { time }) : `${formatBound(from, formatDateTime)} – ${time}`;
+}
 
 /** The fields of one kind of period, and their value if it is valid. */
 interface PeriodForm {
@@ -54,11 +56,14 @@ function useDatedPeriod(base: FreezeWindow): PeriodForm {
   };
   const [from = 0, until = 0] = [fromLocalInput(fromText), fromLocalInput(untilText)];
   const error = isFuture(until) && until > from ? undefined : t("freezeEndInvalid");
+  // Without this check, a mistyped year would start the freeze at once.
+  const fromError = fromText === "" || (fromLocalInput(fromText) ?? -1) >= 0 ? undefined : t("startMustBeFuture");
+  const isValid = error === undefined && fromError === undefined;
   return {
-    period: error ? undefined : { from: toRfc3339(fromText, base.from), until: toRfc3339(untilText, base.until) },
+    period: isValid ? { from: toRfc3339(fromText, base.from), until: toRfc3339(untilText, base.until) } : undefined,
     fields: (
       <div class="field-row">
-        <TimeField label={t("freezeFrom")} value={fromText} onInput={setFromText} />
+        <TimeField label={t("freezeFrom")} value={fromText} error={fromError} onInput={setFromText} />
         <TimeField label={t("freezeUntil")} value={untilText} error={error} onInput={setUntilText} />
       </div>
     ),
@@ -73,13 +78,19 @@ function parseWeekly(weekly: string): { day: string; time: string }[] {
   });
 }
 
+/** Returns a bound in one spelling: 24:00 is the start of the next day. */
+function timeInWeek({ day, time }: { day: string; time: string }): string {
+  const next = DAYS[(DAYS.findIndex((it) => it === day) + 1) % DAYS.length];
+  return time === "24:00" ? `${next} 00:00` : `${day} ${time}`;
+}
+
 function useWeeklyPeriod(base: FreezeWindow): PeriodForm {
   const [bounds, setBounds] = useState(parseWeekly(asText(base.weekly) || "Fri 18:00-Mon 08:00"));
   const [offset, setOffset] = useState(asText(base.utcOffset) || utcOffset());
   const [start, end] = bounds.map(({ day, time }) => `${day} ${time}`);
-  const errors = bounds.map(({ time }) => (TIME.test(time) && start !== end ? undefined : t("freezeTimeRule")));
-  const offsetError =
-    /^[+-](0\d|1[0-4]):[0-5]\d$/.test(offset) || offset === base.utcOffset ? undefined : t("policyField_utcOffset");
+  const isEmpty = new Set(bounds.map(timeInWeek)).size === 1;
+  const errors = bounds.map(({ time }) => (TIME.test(time) && !isEmpty ? undefined : t("freezeTimeRule")));
+  const offsetError = OFFSET.test(offset) ? undefined : t("policyField_utcOffset");
   return {
     period: offsetError || errors.some(Boolean) ? undefined : { weekly: `${start}-${end}`, utcOffset: offset },
     fields: (
@@ -118,7 +129,7 @@ interface FreezeFormProps extends Omit<FormDialogProps, "onDone"> {
   onDone: (freeze: FreezeWindow) => Promise<void>;
 }
 
-export function FreezeForm({ base, onDone, children, ...props }: FreezeFormProps): JSX.Element {
+export function FreezeForm({ base, isReady = true, onDone, children, ...props }: FreezeFormProps): JSX.Element {
   const [repeat, setRepeat] = useState(base?.weekly === undefined ? "once" : "weekly");
   const [reason, setReason] = useState(asText(base?.reason));
   const dated = useDatedPeriod(base ?? {});
@@ -128,7 +139,7 @@ export function FreezeForm({ base, onDone, children, ...props }: FreezeFormProps
     <FormDialog
       {...props}
       size="medium"
-      isReady={period !== undefined && isValidNote(reason)}
+      isReady={isReady && period !== undefined && isValidNote(reason)}
       onDone={() => onDone({ ...period, reason: reason.trim() || undefined })}
     >
       {children}
@@ -140,7 +151,13 @@ export function FreezeForm({ base, onDone, children, ...props }: FreezeFormProps
         onChange={setRepeat}
       />
       {fields}
-      <Field label={t("freezeReason")} value={reason} error={noteError(reason)} onInput={setReason} />
+      <Field
+        label={t("freezeReason")}
+        value={reason}
+        error={noteError(reason)}
+        // The server rejects control characters, such as a pasted tab.
+        onInput={(typed) => setReason(typed.replace(/\p{Cc}/gu, " "))}
+      />
     </FormDialog>
   );
 }

@@ -8,6 +8,7 @@ import { Field, SelectField, TextAreaField } from "../../components/field.tsx";
 import { ItemsField } from "../../components/list_fields.tsx";
 import { t } from "../../i18n.ts";
 import { asText, type JsonObject } from "../../json.ts";
+import { errorIn, type InvalidField } from "../config/invalid_field.ts";
 
 /** The one-line fields of each type of gate. */
 const FIELDS = {
@@ -27,10 +28,18 @@ export function parseGate(gate: JsonObject): JsonObject {
   );
 }
 
-function GateFields({ gate, onChange }: { gate: JsonObject; onChange: (gate: JsonObject) => void }): JSX.Element {
+interface GateFieldsProps {
+  gate: JsonObject;
+  error: ReturnType<typeof errorIn>;
+  onChange: (gate: JsonObject) => void;
+}
+
+function GateFields({ gate, error, onChange }: GateFieldsProps): JSX.Element {
   const type = TYPES.find((it) => it === gate["type"]);
+  const inputs: readonly string[] = type === undefined ? [] : [...FIELDS[type], "query"];
   const bind = (name: string) => ({
     value: asText(gate[name]),
+    error: error?.name === name ? error.text : undefined,
     onInput: (text: string) => onChange({ ...gate, [name]: text }),
   });
   return (
@@ -48,6 +57,7 @@ function GateFields({ gate, onChange }: { gate: JsonObject; onChange: (gate: Jso
             <Field key={name} label={t(`gateField_${name}`)} hint={t(`policyField_${name}`)} {...bind(name)} />
           ))}
       </div>
+      {error && !inputs.includes(error.name) && <small class="error">{error.text}</small>}
       {type === "prometheus" && (
         <TextAreaField label={t("gateField_query")} hint={t("policyField_query")} rows={2} {...bind("query")} />
       )}
@@ -62,13 +72,13 @@ function GateFields({ gate, onChange }: { gate: JsonObject; onChange: (gate: Jso
   );
 }
 
-export function GatesField({
-  gates,
-  onChange,
-}: {
+interface GatesFieldProps {
   gates: JsonObject[];
+  invalid: InvalidField | undefined;
   onChange: (gates: JsonObject[]) => void;
-}): JSX.Element {
+}
+
+export function GatesField({ gates, invalid, onChange }: GatesFieldProps): JSX.Element {
   return (
     <ItemsField
       label={t("rolloutGates")}
@@ -78,7 +88,9 @@ export function GatesField({
       newItem={{ type: "probe", path: "/actuator/health" }}
       onChange={onChange}
     >
-      {(gate, replace) => <GateFields gate={gate} onChange={replace} />}
+      {(gate, replace) => (
+        <GateFields gate={gate} error={errorIn(invalid, `gates[${gates.indexOf(gate)}]`)} onChange={replace} />
+      )}
     </ItemsField>
   );
 }

@@ -20,10 +20,10 @@ import { href, namespace } from "../../router.ts";
 import { ChangeBanners, useChangeControl } from "../config/change_banners.tsx";
 import { configHref } from "../config/links.ts";
 import { useConfigEvents, viewConfig } from "../config/live_config.ts";
-import { freezeTitle } from "../config/publish_options.tsx";
 import { CheckResult } from "./check_result.tsx";
 import { PolicyEditor } from "./editor.tsx";
 import { FreezeDialog, UnfreezeDialog } from "./freeze.tsx";
+import { FreezeBanner } from "./freeze_scope.tsx";
 import { FreezesCard, RulesCard, StrategiesCard } from "./tables.tsx";
 
 /** A freeze begins and ends without a change event. */
@@ -51,11 +51,7 @@ function Summary({ status, config, isReadable }: LoadedPolicy): JSX.Element {
   ).data;
   return (
     <>
-      {status.freeze !== null && (
-        <Alert tone="warn" title={freezeTitle(status.freeze)}>
-          {status.freeze.reason}
-        </Alert>
-      )}
+      <FreezeBanner status={status} />
       {status.endedPeriods?.map(({ from, until }) => (
         <Alert key={`${from}-${until}`}>{t("freezePeriodEnded", { time: formatDateTime(until) })}</Alert>
       ))}

@@ -13,7 +13,7 @@ import { t } from "../../i18n.ts";
 import { asObject, asObjects, type JsonObject, omit } from "../../json.ts";
 import { namespace } from "../../router.ts";
 import { CustomSteps, parseSteps, toStepInput } from "../config/custom_steps.tsx";
-import { explainPolicyError } from "./check_result.tsx";
+import { explainField, type InvalidField } from "../config/invalid_field.ts";
 import { GatesField, parseGate } from "./gate_fields.tsx";
 
 /** The server's built-in strategy, which a policy can redefine. */
@@ -45,17 +45,18 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
   const [inputs, setInputs] = useState([...written.keys()]);
   const [gates, setGates] = useState(asObjects(base["gates"]));
   const [onUnknown, setOnUnknown] = useState(base["onUnknown"]);
+  const [rejected, setRejected] = useState<InvalidField & { inputs: unknown; gates: unknown }>();
+  const invalid = rejected?.inputs === inputs && rejected.gates === gates ? rejected : undefined;
   const steps = inputs.map((it) => written.get(it) ?? parseSteps([it])?.steps[0]);
   const isTaken = isNew && Object.hasOwn(all, name);
   const nameError = isTaken ? t("integrationNameTaken") : NAME.test(name) ? undefined : t("strategyNameRule");
   const save = async () => {
-    if (steps.includes(undefined)) throw new Error(t("stepIncomplete", { n: steps.indexOf(undefined) + 1 }));
     const strategy = { ...base, steps, gates: gates.length > 0 ? gates.map(parseGate) : undefined, onUnknown };
     const { error } = await checkPolicy(namespace.value, JSON.stringify({ strategies: { [name]: strategy } }));
     if (error !== null) {
-      const [, list, index] = /\.(steps|gates)\[(\d+)\]/.exec(error.field) ?? [];
-      const item = list ? t(list === "steps" ? "stepNumber" : "gateNumber", { n: Number(index) + 1 }) : name;
-      throw new Error(`${item} (${error.field.split(".").at(-1)}): ${explainPolicyError(error)}`);
+      const isInItem = /\]\./.test(error.field);
+      setRejected({ ...error, inputs, gates });
+      throw new Error(isInItem ? t("correctMarkedField") : explainField(error));
     }
     onSave(name, strategy);
   };
@@ -64,7 +65,7 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
       title={isNew ? t("strategyAdd") : t("strategyEdit", { name })}
       action={t("policyApply")}
       size="large"
-      isReady={nameError === undefined}
+      isReady={nameError === undefined && !steps.includes(undefined)}
       onDone={save}
       onClose={onClose}
     >
@@ -78,8 +79,8 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
           onChange={setOnUnknown}
         />
       </div>
-      <CustomSteps steps={inputs} onChange={setInputs} />
-      <GatesField gates={gates} onChange={setGates} />
+      <CustomSteps steps={inputs} invalid={invalid} onChange={setInputs} />
+      <GatesField gates={gates} invalid={invalid} onChange={setGates} />
     </FormDialog>
   );
 }

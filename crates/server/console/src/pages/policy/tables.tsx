@@ -1,7 +1,7 @@
 // The rules, freezes and strategies of a policy. Rules and freezes can be edited in place.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useId, useState } from "preact/hooks";
 
 import type { FreezeWindow, PolicyDocument } from "../../api/policy.ts";
 import type { Strategy } from "../../api/rollouts.ts";
@@ -12,6 +12,7 @@ import { RowActions } from "../../components/row_actions.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { formatNumber, t } from "../../i18n.ts";
 import { isFuture } from "../../local_time.ts";
+import { errorIn, type InvalidField } from "../config/invalid_field.ts";
 import { gateName, StepChain } from "../rollouts/labels.tsx";
 import { describeFreeze, FreezeForm } from "./freeze_form.tsx";
 
@@ -40,10 +41,24 @@ interface RuleEditorProps {
   rules: Rule[];
   index: number;
   strategies: string[];
+  invalid: InvalidField | undefined;
   onChange: (rules: Rule[]) => void;
 }
 
-function RuleEditor({ rules, index, strategies, onChange }: RuleEditorProps): JSX.Element {
+/** Returns whether the table of rules shows this error at its field. */
+export const isRuleField = ({ field }: InvalidField): boolean =>
+  /^rules\[\d+\]\.(group|dataId|approvals|strategy)$/.test(field);
+
+function RuleEditor({ rules, index, strategies, invalid, onChange }: RuleEditorProps): JSX.Element {
+  const errorId = useId();
+  const error = errorIn(invalid, `rules[${index}]`);
+  const marks = (field: string) => error?.name === field && { "aria-invalid": true, "aria-describedby": errorId };
+  const note = (field: string) =>
+    error?.name === field && (
+      <small id={errorId} class="error" role="alert">
+        {error.text}
+      </small>
+    );
   const rule = rules[index] ?? {};
   const name = t("ruleNumber", { n: index + 1 });
   const set = (part: Rule) => onChange(rules.with(index, { ...rule, ...part }));
@@ -53,11 +68,13 @@ function RuleEditor({ rules, index, strategies, onChange }: RuleEditorProps): JS
       <input
         class="mono"
         aria-label={t(field)}
+        {...marks(field)}
         placeholder="*"
         spellcheck={false}
         value={rule[field] ?? ""}
         onInput={(event) => set({ [field]: event.currentTarget.value || undefined })}
       />
+      {note(field)}
     </td>
   );
   const actions = [
@@ -74,14 +91,17 @@ function RuleEditor({ rules, index, strategies, onChange }: RuleEditorProps): JS
           type="number"
           min="0"
           aria-label={t("rolloutApprovals")}
+          {...marks("approvals")}
           placeholder="0"
           value={rule.approvals ?? ""}
           onInput={({ currentTarget: { value } }) => set({ approvals: value === "" ? undefined : Number(value) })}
         />
+        {note("approvals")}
       </td>
       <td data-label={t("rolloutStrategy")}>
         <select
           aria-label={t("rolloutStrategy")}
+          {...marks("strategy")}
           value={rule.strategy ?? ""}
           onChange={(event) => set({ strategy: event.currentTarget.value || undefined })}
         >
@@ -91,6 +111,7 @@ function RuleEditor({ rules, index, strategies, onChange }: RuleEditorProps): JS
             </option>
           ))}
         </select>
+        {note("strategy")}
       </td>
       <td data-label={t("ruleFreeze")}>
         <input
@@ -113,7 +134,7 @@ interface SectionProps {
   onChange?: (policy: PolicyDocument) => void;
 }
 
-export function RulesCard({ policy, onChange }: SectionProps): JSX.Element {
+export function RulesCard({ policy, invalid, onChange }: SectionProps & { invalid?: InvalidField | undefined }): JSX.Element {
   const { rules = [] } = policy;
   const change = onChange && ((edited: Rule[]) => onChange({ ...policy, rules: edited }));
   const strategies = ["standard", ...Object.keys(policy.strategies ?? {})];
@@ -150,6 +171,7 @@ export function RulesCard({ policy, onChange }: SectionProps): JSX.Element {
                   rules={rules}
                   index={index}
                   strategies={strategies}
+                  invalid={invalid}
                   onChange={change}
                 />
               ) : (

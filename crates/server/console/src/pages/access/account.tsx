@@ -111,7 +111,8 @@ export function Account(): JSX.Element {
             <button type="button" class="quiet" onClick={() => setShowingPermissions(true)}>
               {t("myPermissions")}
             </button>
-            {!isExternalUser(user.value) && (
+            {/* The session of an LDAP user has the typed name, which looks like that of a local user. */}
+            {!isExternalUser(me.value?.user || user.value) && (
               <button type="button" class="quiet" onClick={() => setChanging(true)}>
                 {t("changePassword")}
               </button>

@@ -38,8 +38,9 @@ function Row({ backup }: { backup: StoredBackup }): JSX.Element {
   );
 }
 
-function StoredBackups({ newest }: { newest: string | undefined }): JSX.Element {
-  const query = useQuery((signal) => getBackupSchedule(true, signal), [newest]);
+/** Lists the destination again after each attempt, because a failed one can mean that the backups are gone. */
+function StoredBackups({ attempt }: { attempt: number }): JSX.Element {
+  const query = useQuery((signal) => getBackupSchedule(true, signal), [attempt]);
   const list = (schedule: BackupSchedule) => {
     if (!schedule.enabled) return null;
     if (schedule.listError !== null)
@@ -118,7 +119,7 @@ function ScheduleStatus({ schedule, onChanged }: { schedule: BackupSchedule; onC
       </div>
       <Card title={t("scheduledBackups")} description={<code>{destination}</code>} actions={runButton} isFlush>
         <div class="backup-list">
-          <StoredBackups newest={schedule.lastSuccess?.name} />
+          <StoredBackups attempt={schedule.attemptRevision} />
         </div>
       </Card>
     </>

@@ -4,12 +4,11 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
-import { until } from "./server.mjs";
+import { freePorts, untilListening } from "./ports.mjs";
 
 const run = promisify(execFile);
 const NGINX = "usr/sbin/nginx";
@@ -22,18 +21,11 @@ async function install(home) {
   return join(home, NGINX);
 }
 
-async function freePort() {
-  const listener = createServer().listen(0, "127.0.0.1");
-  await once(listener, "listening");
-  const { port } = listener.address();
-  await new Promise((resolve) => listener.close(resolve));
-  return port;
-}
-
 /** Starts nginx with the given `location` blocks. `upstream` balances the requests over these servers. */
 export async function startNginx(locations, { upstream = [], isTls = false } = {}) {
   const home = await mkdtemp(join(tmpdir(), "quorate-nginx-"));
-  const [program, port] = [await install(home), await freePort()];
+  const program = await install(home);
+  const [port] = await freePorts(1);
   if (isTls) {
     const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "key.pem"];
     await run("openssl", ["req", "-x509", ...key, "-out", "cert.pem", "-subj", "/CN=127.0.0.1"], { cwd: home });
@@ -56,11 +48,7 @@ export async function startNginx(locations, { upstream = [], isTls = false } = {
   );
   const child = spawn(program, ["-p", home, "-c", "nginx.conf", "-e", "stderr"], { stdio: "inherit" });
   const exited = once(child, "exit");
-  await until("nginx", async () => {
-    const socket = connect(port, "127.0.0.1");
-    await once(socket, "connect");
-    return socket.destroy();
-  });
+  await untilListening("nginx", port);
   return {
     address: `${isTls ? "https" : "http"}://127.0.0.1:${port}`,
     async stop() {

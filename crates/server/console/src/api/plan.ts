@@ -1,5 +1,6 @@
 // Plan API: everything that a change would do, and every reason why it would fail.
 
+import { publishError } from "../config_fields.ts";
 import { t } from "../i18n.ts";
 import { ApiError, requestJson } from "./client.ts";
 import { type ConfigKey, type ConfigWrite, toWireChange } from "./configs.ts";
@@ -38,11 +39,26 @@ interface PlanOptions {
   endFreeze?: true | undefined;
 }
 
+/** @throws {Error} if a field is invalid. The server would respond without a plan, and in Nacos's words. */
+function checkFields(writes: ConfigWrite[], rejection?: unknown): void {
+  for (const [at, { key, desired }] of writes.entries()) {
+    const isRejected = rejection instanceof ApiError && rejection.part === at + 1;
+    const reason = desired && publishError(key, desired, isRejected && rejection);
+    if (reason) throw new Error((writes.length > 1 ? `${key.id}: ` : "") + reason, { cause: rejection });
+  }
+}
+
 /** Returns the plan of the writes, also if they would fail. */
 export async function planChanges(writes: ConfigWrite[], options: PlanOptions, signal?: AbortSignal): Promise<Plan> {
   const { diffs = "none", endFreeze } = options;
   const json = { changes: writes.map(toWireChange), endFreeze, dryRun: true };
-  return toPlan(await requestJson("POST", PATH, { params: { plan: true, diffs }, json, signal }));
+  checkFields(writes);
+  try {
+    return toPlan(await requestJson("POST", PATH, { params: { plan: true, diffs }, json, signal }));
+  } catch (error) {
+    checkFields(writes, error);
+    throw error;
+  }
 }
 
 /** Returns the error that the real request would throw. */

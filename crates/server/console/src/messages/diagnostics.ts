@@ -43,8 +43,8 @@ export const DIAGNOSTICS = {
     "应用无法解码此转义序列，请直接写出该字符",
   ],
   pitfallTooDeep: [
-    "the content is nested too deeply for Spring Boot to load it",
-    "内容嵌套过深，Spring Boot 无法加载",
+    "the content is nested too deeply for Spring Boot to load it (limits: 50 levels in YAML, 1,000 in JSON)",
+    "内容嵌套过深，Spring Boot 无法加载（上限：YAML 50 层，JSON 1,000 层）",
   ],
   pitfallDuplicateKey: [
     "duplicate key: this value replaces an earlier one; remove one of them",

@@ -7,7 +7,7 @@ import { Alert } from "../../components/alert.tsx";
 import { CodeEditor } from "../../components/code.tsx";
 import { CopyButton } from "../../components/copy.tsx";
 import { Facts } from "../../components/facts.tsx";
-import { Field, SelectField } from "../../components/field.tsx";
+import { SelectField } from "../../components/field.tsx";
 import { author } from "../../display_name.ts";
 import {
   configDraftKey,
@@ -25,6 +25,7 @@ import { formatRelativeTime, t } from "../../i18n.ts";
 import { queryParam } from "../../router.ts";
 import { saveFile } from "./links.ts";
 import { metadataFacts } from "./metadata_diff.tsx";
+import { ContentError, TextFields } from "./text_fields.tsx";
 
 interface MetadataProps {
   version: ConfigVersion;
@@ -45,22 +46,7 @@ export function MetadataFields({ version, inferred, onChange }: MetadataProps): 
         named={(type) => (type === OMITTED_TYPE ? t("formatByExtension", { format: inferred ?? "" }) : type)}
         onChange={changeType}
       />
-      <Field
-        label={t("description")}
-        value={version.description}
-        onInput={(description) => onChange({ description })}
-      />
-      <Field
-        label={t("tags")}
-        value={version.tags}
-        placeholder={t("tagsHint")}
-        onInput={(tags) => onChange({ tags })}
-      />
-      <Field
-        label={t("application")}
-        value={version.application}
-        onInput={(application) => onChange({ application })}
-      />
+      <TextFields version={version} onChange={onChange} />
     </>
   );
 }
@@ -114,6 +100,7 @@ function Editor({
         label={t("editorLabel", { name: configKey.id })}
         onChange={mayWrite ? (content) => change({ content }) : undefined}
       />
+      <ContentError content={shown.content} />
     </div>
   );
 }

@@ -15,6 +15,7 @@ import { Field } from "../../components/field.tsx";
 import { namespaceName } from "../../components/namespace.tsx";
 import { Page } from "../../components/page.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { nameError, publishError } from "../../config_fields.ts";
 import { type Draft, draftKey, drafts, EMPTY_VERSION, newDraftKey, setDraft } from "../../drafts.ts";
 import { useSyntaxCheck } from "../../editor/validate.ts";
 import { extensionFormat } from "../../formats.ts";
@@ -30,6 +31,7 @@ import { hasMistake } from "./findings.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { PublishOptions } from "./publish_options.tsx";
 import { openRollout, type Outcome, usePublishPlan } from "./publish_plan.ts";
+import { ContentError } from "./text_fields.tsx";
 
 const EMPTY: Draft = { ...EMPTY_VERSION, type: "yaml" };
 
@@ -84,6 +86,9 @@ export function CreateConfigPage(): JSX.Element {
   }, []);
   const [error, setError] = useState("");
   const [exists, setExists] = useState(false);
+  // An empty field is no error until the user tries to publish.
+  const [isSubmitted, setSubmitted] = useState(false);
+  const [rejection, setRejection] = useState<unknown>();
   const [isBusy, setBusy] = useState(false);
   const [isDiscarding, setDiscarding] = useState(false);
   const [asked, setAsked] = useState<ConfigWrite>();
@@ -98,6 +103,7 @@ export function CreateConfigPage(): JSX.Element {
     const to = { group: group.trim(), id: typed.trim() };
     updateQuery(to);
     setError("");
+    setRejection(undefined);
     const type = extensionFormat(to.id);
     change(type === undefined ? { to } : { to, type });
   };
@@ -106,6 +112,7 @@ export function CreateConfigPage(): JSX.Element {
     setGroup(typed);
     updateQuery(to);
     setError("");
+    setRejection(undefined);
     change({ to });
   };
   const key = { namespace: namespace.value, group: group.trim(), id };
@@ -145,6 +152,7 @@ export function CreateConfigPage(): JSX.Element {
     setBusy(true);
     setError("");
     setExists(false);
+    setSubmitted(true);
     try {
       await waitForEditor();
       const write = { key, live: undefined, desired: drafts.peek()[draft] ?? EMPTY };
@@ -157,11 +165,16 @@ export function CreateConfigPage(): JSX.Element {
       if (policy || changes.some((it) => it.findings.length + it.rollouts.length > 0)) setAsked(write);
       else finish(write, { revision: await applyChanges([write], { note, expected }) });
     } catch (cause) {
+      const original = cause instanceof Error && cause.cause;
+      setRejection(original);
       if (isConflict(cause)) reportExisting();
-      else setError(errorMessage(cause));
+      // An invalid field shows its own error.
+      else if (!publishError(key, drafts.peek()[draft] ?? EMPTY, original)) setError(errorMessage(cause));
     }
     setBusy(false);
   };
+  const errorOf = (part: "dataId" | "group", name: string) =>
+    name === "" && !isSubmitted ? undefined : nameError(part, name, rejection);
   const actions = (
     <>
       <button type="button" class="button" onClick={cancel}>
@@ -211,17 +224,18 @@ export function CreateConfigPage(): JSX.Element {
           onClose={() => setAsked(undefined)}
         />
       )}
-      <form id="new-config" class="panel" onSubmit={submit}>
+      <form id="new-config" class="panel" noValidate onSubmit={submit}>
         <div class="config-fields">
           <Field
             label={t("dataId")}
             value={id}
             placeholder="application.yaml"
+            error={errorOf("dataId", id)}
             onInput={changeDataId}
             isRequired
             isFirst
           />
-          <Field label={t("group")} value={group} onInput={changeGroup} isRequired />
+          <Field label={t("group")} value={group} error={errorOf("group", key.group)} onInput={changeGroup} isRequired />
           <NoteField note={note} onInput={setNote} />
         </div>
         <div class="config-fields">
@@ -235,6 +249,7 @@ export function CreateConfigPage(): JSX.Element {
           label={t("content")}
           onChange={(content) => change({ content })}
         />
+        {isSubmitted && <ContentError content={shown.content} />}
       </form>
     </Page>
   );

@@ -1,7 +1,7 @@
 // Imports a ZIP archive after showing the server's plan.
 
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useId, useState } from "preact/hooks";
 
 import { type ImportPlan, type ImportSource, importArchive, planImport } from "../../api/archive.ts";
 import { ApiError, errorMessage, hasErrorCode } from "../../api/client.ts";
@@ -16,6 +16,7 @@ import { Loading } from "../../components/states.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
+import { explainArchiveError } from "./archive_errors.ts";
 import { Findings, mistakesId, PlanFailure, ServerWarnings } from "./findings.tsx";
 import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
@@ -104,6 +105,8 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
     [file, onConflict],
   );
   const preview = query.error === undefined ? query.data : undefined;
+  const fileError = hasErrorCode(query.error, "invalid_archive") ? explainArchiveError(query.error) : undefined;
+  const fileId = useId();
   const changes = preview?.plan.changes ?? [];
   const created = changes.filter((it) => it.action === "create").length;
   const overwritten = changes.length - created;
@@ -137,12 +140,24 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
       onDone={submit}
       onClose={onClose}
     >
-      <label class="field">
-        <span>{t("archiveFile")}</span>
-        <input type="file" accept=".zip" onChange={(event) => choose(event.currentTarget.files?.[0])} />
-      </label>
+      <div class="field">
+        <label for={fileId}>{t("archiveFile")}</label>
+        <input
+          id={fileId}
+          type="file"
+          accept=".zip"
+          aria-invalid={fileError !== undefined}
+          aria-describedby={fileError && `${fileId}-note`}
+          onChange={(event) => choose(event.currentTarget.files?.[0])}
+        />
+        {fileError && (
+          <small id={`${fileId}-note`} class="error" role="alert">
+            {fileError}
+          </small>
+        )}
+      </div>
       <Checkbox label={t("importOverwrite")} isChecked={isOverwriting} onChange={setOverwriting} />
-      {query.error !== undefined && <PlanFailure error={query.error} onRetry={query.refetch} />}
+      {query.error !== undefined && !fileError && <PlanFailure error={query.error} onRetry={query.refetch} />}
       {file !== undefined && query.isLoading && <Loading />}
       {preview && (
         <>

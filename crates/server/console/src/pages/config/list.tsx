@@ -17,6 +17,7 @@ import { RowActions } from "../../components/row_actions.tsx";
 import { EmptyState } from "../../components/states.tsx";
 import { showError, showWarning } from "../../components/toast.tsx";
 import { NoRows, type RowSelection, VirtualTable } from "../../components/virtual_table.tsx";
+import { splitTags } from "../../config_fields.ts";
 import { author } from "../../display_name.ts";
 import { configDraftKey, drafts } from "../../drafts.ts";
 import { useQuery, useServerEvents } from "../../hooks/query.ts";
@@ -34,10 +35,9 @@ import { UnusedNotice, UnusedSelect } from "./usage.tsx";
 const ImportDialog = lazy(async () => (await import("./import.tsx")).ImportDialog);
 
 export function Tags({ tags }: { tags: string }): JSX.Element {
-  const all = tags.split(",").filter((tag) => tag.trim() !== "");
   return (
     <>
-      {all.map((tag) => (
+      {splitTags(tags).map((tag) => (
         <span key={tag} class="tag">
           {tag}
         </span>

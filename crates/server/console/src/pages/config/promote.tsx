@@ -15,6 +15,7 @@ import { Field } from "../../components/field.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { NamespaceLabel, namespaceName } from "../../components/namespace.tsx";
 import { TargetNamespace } from "../../components/policy_mark.tsx";
+import { nameError } from "../../config_fields.ts";
 import { typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
@@ -77,7 +78,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
   const [chosen, setChosen] = useState<ReadonlySet<string>>(new Set());
   const wantedId = typedId.trim();
   useEffect(() => {
-    if (wantedId === id || wantedId === "") return undefined;
+    if (wantedId === id || nameError("dataId", wantedId) !== undefined) return undefined;
     const timer = setTimeout(() => {
       // The selection and the reveal apply to one target.
       setChosen(new Set());
@@ -90,6 +91,8 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
   const mayWrite = useCan(target)("w");
   const [note, setNote] = useState("");
   const initial = useQuery((signal) => planPromotion(source, target, { keys: [], reveal }, signal), [reveal, id]);
+  const idError = nameError("dataId", wantedId, wantedId === id && initial.error);
+  const isNameRejected = nameError("dataId", id, initial.error) !== undefined;
   const changes = initial.data?.changes ?? [];
   const selected = changes.filter((it) => chosen.has(it.key));
   const keys = selected.map((it) => it.key);
@@ -155,7 +158,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
       onDone={submit}
       onClose={onClose}
     >
-      <Field label={t("promotionTargetId")} value={typedId} isRequired onInput={setTypedId} />
+      <Field label={t("promotionTargetId")} value={typedId} error={idError} isRequired onInput={setTypedId} />
       {(isMasked || reveal) && <MaskingNotice isRevealed={reveal} mayReveal onToggle={() => setReveal(!reveal)} />}
       {changes.length > 0 && (
         <>
@@ -169,20 +172,25 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
           <SecretWarning changes={preview.data?.changes.filter((it) => chosen.has(it.key)) ?? selected} />
         </>
       )}
-      <LoadState query={initial.data ? preview : initial}>
-        {(result) => (
-          <>
-            {result?.obstacle && <Alert tone="warn">{explain(result.obstacle)}</Alert>}
-            {result?.obstacle === null && changes.length === 0 && <p>{t("promotionEqual")}</p>}
-            {result?.unresolved?.map(({ key, placeholder }) => (
-              <Alert key={`${key} ${placeholder}`} tone="warn">
-                {t("promotionUnresolved", { key, placeholder, reference: `\${${placeholder}}` })}
-              </Alert>
-            ))}
-            {result?.diff && <TextDiffView id={id} type={source.type} names={captions} diff={result.diff} />}
-          </>
-        )}
-      </LoadState>
+      {!isNameRejected && (
+        <LoadState query={initial.data ? preview : initial}>
+          {(result) => (
+            <>
+              {result?.obstacle && <Alert tone="warn">{explain(result.obstacle)}</Alert>}
+              {result?.obstacle === null && changes.length === 0 && <p>{t("promotionEqual")}</p>}
+              {result?.unresolved?.map(({ key, placeholder }) => (
+                <Alert key={`${key} ${placeholder}`} tone="warn">
+                  {t("promotionUnresolved", { key, placeholder, reference: `\${${placeholder}}` })}
+                </Alert>
+              ))}
+              {result?.diff && <TextDiffView id={id} type={source.type} names={captions} diff={result.diff} />}
+            </>
+          )}
+        </LoadState>
+      )}
+      {Boolean(plan.server.shown?.changes[0]?.grayReleases.length) && (
+        <Alert tone="warn">{t("grayClientsUnaffected")}</Alert>
+      )}
       {keys.length > 0 && <ReachNotes subject={reachSubject} deps={[chosen]} />}
       {hasResult && (
         <p class="muted">

@@ -2,12 +2,13 @@
 
 import { signal } from "@preact/signals";
 
-import type { ConfigKey, ConfigSummary } from "./api/configs.ts";
+import { type ConfigKey, type ConfigSummary, type Filter, findAllConfigs, MAX_PAGE_SIZE } from "./api/configs.ts";
+import { mapLimited } from "./concurrency.ts";
 import { onSessionEvent } from "./session.ts";
 
 export const qualifiedName = ({ group, id }: Pick<ConfigKey, "group" | "id">): string => `${group}/${id}`;
 
-/** The selected rows, by `qualifiedName`. A selection covers one namespace. */
+/** The selected rows, by `qualifiedName`. A selection covers one namespace, and fits in one atomic change. */
 export const selection = signal<{ namespace: string; rows: Map<string, ConfigSummary> }>({
   namespace: "",
   rows: new Map(),
@@ -17,20 +18,28 @@ export function setSelection(namespace: string, rows: Iterable<ConfigSummary>): 
   selection.value = { namespace, rows: new Map([...rows].map((row) => [qualifiedName(row), row])) };
 }
 
-/** Updates selected rows whose content has changed since they were selected. */
-export function refreshSelection(rows: ConfigSummary[]): void {
+/** Keeps a request's URL below the usual limit of a reverse proxy. */
+const MAX_NAMES_LENGTH = 4000;
+
+/** Updates the selected rows, and drops those that were deleted or that the filter hides. */
+export async function followList(filter: Filter, abort: AbortSignal): Promise<void> {
+  const { namespace, rows } = selection.peek();
+  if (namespace !== filter.namespace || rows.size === 0) return;
+  let length = 0;
+  const batchOf = (name: string) => Math.floor((length += encodeURIComponent(`${name},`).length) / MAX_NAMES_LENGTH);
+  const batches = [...Map.groupBy(rows.keys(), batchOf).values()];
+  const found = await mapLimited(batches, (names) => findAllConfigs({ ...filter, configs: names.join() }, abort));
+  const listed = new Map(found.flat().map((row) => [qualifiedName(row), row]));
+  // The user may have changed the selection meanwhile.
   const current = selection.peek();
-  const newer = rows.filter((row) => {
-    const before = current.rows.get(qualifiedName(row));
-    return before !== undefined && row.namespace === current.namespace && before.md5 !== row.md5;
-  });
-  if (newer.length > 0) setSelection(current.namespace, [...current.rows.values(), ...newer]);
+  const kept = [...current.rows].flatMap(([name, row]) => (rows.has(name) ? (listed.get(name) ?? []) : row));
+  if (current.namespace === namespace && !abort.aborted) setSelection(namespace, kept);
 }
 
 export function toggleSelected(namespace: string, row: ConfigSummary): void {
   const current = selection.peek();
   const rows = new Map(current.namespace === namespace ? current.rows : []);
-  if (!rows.delete(qualifiedName(row))) rows.set(qualifiedName(row), row);
+  if (!rows.delete(qualifiedName(row)) && rows.size < MAX_PAGE_SIZE) rows.set(qualifiedName(row), row);
   selection.value = { namespace, rows };
 }
 

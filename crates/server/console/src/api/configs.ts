@@ -52,6 +52,8 @@ export interface Filter {
   kind?: string | undefined;
   tag?: string;
   type?: string;
+  /** Comma-separated `GROUP/DATA-ID`. Requires `namespace`. */
+  configs?: string;
   /** Selects the configs without a read or listener in a period, such as `30d`. */
   unused?: string;
   sort?: (typeof SORTS)[number];
@@ -98,12 +100,13 @@ function toSummary({ dataId, time, app, ...same }: WireRow): ConfigSummary {
 }
 
 const LIST = "/quorate/v1/configs";
-const filterParams = ({ namespace, name, kind, tag, type, unused, sort, isReversed = false }: Filter) => ({
+const filterParams = ({ namespace, name, kind, tag, type, configs, unused, sort, isReversed = false }: Filter) => ({
   namespace,
   name: name || undefined,
   kind,
   tags: tag || undefined,
   type: type || undefined,
+  configs,
   unused: unused || undefined,
   sort,
   // The default direction is descending for `time` and ascending otherwise.

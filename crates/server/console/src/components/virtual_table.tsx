@@ -33,7 +33,8 @@ export interface RowSelection<T> {
   nameOf: (item: T) => string;
   has: (item: T) => boolean;
   toggle: (item: T) => void;
-  hasAll: boolean;
+  /** Number of selected rows. */
+  count: number;
   toggleAll: () => void;
 }
 
@@ -199,7 +200,12 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
         <div class="row head" role="row" aria-rowindex={1}>
           {picking !== undefined && (
             <div class="select-cell" role="columnheader">
-              <RowCheckbox name={t("pickAll")} isPicked={picking.hasAll} onToggle={picking.toggleAll} />
+              <RowCheckbox
+                name={t("pickAll")}
+                isPicked={picking.count === loaded.total}
+                isPartial={picking.count > 0}
+                onToggle={picking.toggleAll}
+              />
             </div>
           )}
           {columns.map(({ label: name, sort: by, isDescending = false }, index) => (
@@ -230,11 +236,14 @@ export function VirtualTable<T>(props: VirtualTableProps<T>): JSX.Element {
 interface RowCheckboxProps {
   name: string;
   isPicked: boolean;
+  /** Whether some of the rows that the checkbox stands for are selected. */
+  isPartial?: boolean;
   onToggle: () => void;
 }
 
-export function RowCheckbox({ name, isPicked, onToggle }: RowCheckboxProps): JSX.Element {
-  return <input type="checkbox" aria-label={name} checked={isPicked} onChange={onToggle} />;
+export function RowCheckbox({ name, isPicked, isPartial = false, onToggle }: RowCheckboxProps): JSX.Element {
+  const isMixed = isPartial && !isPicked;
+  return <input type="checkbox" aria-label={name} checked={isPicked} indeterminate={isMixed} onChange={onToggle} />;
 }
 
 /** Moves the focus between rows with the up and down arrow keys. */

@@ -61,7 +61,6 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   const [note, setNote] = useState("");
   const single = configs.length === 1 ? configs[0] : undefined;
   const ns = configs[0]?.namespace ?? namespace.value;
-  const names = { n: configs.length, name: single?.id ?? "", namespace: namespaceName(ns) };
   // The positions of those that changed afterward. The dialog shows the last one, as the new plan saw it.
   const [changed, setChanged] = useState<number[]>([]);
   const writes = configs.map((it, at) => ({
@@ -73,7 +72,10 @@ export function DeleteDialog({ onDeleted, onClose, ...props }: DeleteProps): JSX
   const plan = usePublishPlan(configs, { writes: () => writes, edition: changed, diffs });
   const planned = plan.server.shown?.changes ?? [];
   const reviewed = planned[changed.at(-1) ?? -1];
-  const isGone = planned.length > 0 && planned.every((it) => it.action === "unchanged");
+  // Another user has deleted the others.
+  const remaining = configs.filter((_, at) => planned[at]?.action !== "unchanged");
+  const isGone = remaining.length === 0;
+  const names = { n: remaining.length, name: single?.id ?? "", namespace: namespaceName(ns) };
   const usage = useQuery((signal) => getLastReaders(configs, signal), []);
   const remove = async () => {
     try {

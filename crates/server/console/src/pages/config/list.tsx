@@ -25,7 +25,7 @@ import { formatDateTime, formatNumber, formatRelativeTime, t } from "../../i18n.
 import { can } from "../../permissions.ts";
 import { href, namespace, navigate, page, queryParam, updateQuery } from "../../router.ts";
 import { searchText } from "../../search_text.ts";
-import { qualifiedName, refreshSelection, selection, setSelection, toggleSelected } from "../../selection.ts";
+import { followList, qualifiedName, selection, setSelection, toggleSelected } from "../../selection.ts";
 import { hasQuorum } from "../../status.ts";
 import { DeleteDialog } from "./delete.tsx";
 import { configHref, saveFile } from "./links.ts";
@@ -105,16 +105,15 @@ function cells(row: ConfigSummary, onDelete: () => void): JSX.Element[] {
 
 function rowSelection(filter: Filter, rows: Map<string, ConfigSummary>, total: number): RowSelection<ConfigSummary> {
   const ns = namespace.value;
-  const hasAll = rows.size > 0 && rows.size >= Math.min(total, MAX_PAGE_SIZE);
   const toggleAll = () => {
-    if (hasAll) clearSelection();
+    if (rows.size >= Math.min(total, MAX_PAGE_SIZE)) clearSelection();
     else findConfigs(filter, 0, MAX_PAGE_SIZE).then(({ items }) => setSelection(ns, items), showError);
   };
   return {
     nameOf: (row) => row.id,
     has: (row) => rows.has(qualifiedName(row)),
     toggle: (row) => toggleSelected(ns, row),
-    hasAll,
+    count: rows.size,
     toggleAll,
   };
 }
@@ -124,6 +123,7 @@ function SelectionActions({ rows, onDelete }: { rows: ConfigSummary[]; onDelete:
   return (
     <div class="inline config-selection">
       <strong role="status">{t("picked", { n: rows.length })}</strong>
+      {rows.length === MAX_PAGE_SIZE && <span class="muted">{t("cloneLimit", { n: MAX_PAGE_SIZE })}</span>}
       {rows.every(mayRead) && hasCloneTarget() && (
         <button type="button" class="button" onClick={() => openClone(rows)}>
           {t("cloneTo")}
@@ -191,6 +191,8 @@ export function ConfigsPage(): JSX.Element {
   const sortBy = (by: string) =>
     updateQuery({ sort: by === "name" ? "" : by, order: by === sort && !isReversed ? "other" : "" });
   const selected = selection.value.namespace === ns ? selection.value.rows : new Map<string, ConfigSummary>();
+  const listKey = JSON.stringify([filter, isForced]);
+  useQuery((signal) => followList(filter, signal), [listKey, generation]);
   // Only the comparison page uses the selection after the user leaves the list.
   useEffect(() => () => void (page.peek() === "compare" || clearSelection()), []);
   useServerEvents(
@@ -294,11 +296,10 @@ export function ConfigsPage(): JSX.Element {
         isReversed={isReversed}
         onSort={sortBy}
         picking={rowSelection(filter, selected, total ?? 0)}
-        listKey={JSON.stringify([filter, isForced])}
+        listKey={listKey}
         generation={generation}
         find={async (index, size, signal) => {
           const found = await findConfigs(filter, index, size, signal);
-          refreshSelection(found.items);
           setBasis(found.unused);
           return isRefused(found.unused) ? { total: 0, items: [] } : found;
         }}

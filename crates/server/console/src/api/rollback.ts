@@ -22,6 +22,8 @@ export type RollbackOptions = {
   /** The reason for bypassing the namespace's policy. */
   emergency?: string | undefined;
   requestApproval?: true | undefined;
+  /** Whether the gray releases that an undone deletion withdrew stay withdrawn. */
+  keepGrayWithdrawn?: boolean;
   /** The versions that the plan saw. */
   expected?: Plan["expected"];
 };

@@ -53,7 +53,7 @@ export const CONFIGS = {
     "客户端将无法再获取这些配置，其灰度发布也会停止。可从历史版本恢复。",
   ],
   deleteStopsGray: ["Its gray releases also stop.", "其灰度发布也会停止。"],
-  restartGray: ["Also restart its gray releases: {list}", "同时恢复其灰度发布：{list}"],
+  restartGray: ["Also restart the gray releases: {list}", "同时恢复灰度发布：{list}"],
   deleteConflict: [
     "Nothing was deleted, because {name} changed after you opened this dialog. Review its current version.",
     "打开此对话框后 {name} 已被修改，未执行删除。请检查当前版本。",

@@ -61,6 +61,8 @@ export const undoLabel = (change: Change): string => t(EFFECTS[UNDOING[change.op
 const restoredVersion = ({ action, historyId }: PlannedConfig) =>
   action === "delete" || !historyId ? "absent" : (`history:${historyId}` as const);
 
+const keepsGray = ({ action, grayReleases }: PlannedConfig): boolean => action !== "delete" && grayReleases.length > 0;
+
 const undoDraft = (it: PlannedConfig) => storedDraft(it, restoredVersion(it));
 
 /** The server's names of the fields that `MetadataDiff` shows. */
@@ -158,6 +160,7 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
   const [note, setNote] = useState("");
   const [wantsBypass, setWantsBypass] = useState(false);
   const [reason, setReason] = useState("");
+  const [restartsGray, setRestartsGray] = useState(false);
   const [selected, setSelected] = useState("");
   const { changes, expected, revertedRollout } = plan;
   // Neither an approval nor an emergency avoids the other refusals.
@@ -172,6 +175,10 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
   const names = { n: count, name: single?.id ?? "", namespace: namespaceName(namespace) };
   const listeners = shown && notifiedBy(plan, changes.indexOf(shown));
 
+  const withdrawn = changes.flatMap(({ id, withdrawnGrayReleases }) =>
+    withdrawnGrayReleases.map((name) => (single ? name : `${id} (${name})`)),
+  );
+
   const finish = (revision: number) => {
     updateQuery({ rollback: String(revision) });
     props.onRolledBack?.();
@@ -179,7 +186,7 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
   const submit = async () => {
     const emergency = isEmergency ? reason.trim() : undefined;
     const options = { note: note || undefined, emergency, requestApproval: isRequest || undefined, expected };
-    const done = await rollBack(target, options).catch((cause: unknown) => {
+    const done = await rollBack(target, { ...options, keepGrayWithdrawn: !restartsGray }).catch((cause: unknown) => {
       if (isBlockedWrite(cause) || isConflict(cause)) props.onOutdated();
       throw new Error(describeFailure(cause, target, names.name), { cause });
     });
@@ -228,7 +235,8 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
       otherAction={
         revertible && {
           label: t("revertRollout", { id: String(revertible.id) }),
-          isReady: isValidNote(note),
+          // A revert always restarts the gray releases.
+          isReady: isValidNote(note) && (restartsGray || withdrawn.length === 0),
           onDone: () => revert(revertible),
         }
       }
@@ -240,8 +248,16 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
       onClose={props.onClose}
     >
       {!single && <ConfigNames configs={changes} detail={detail} />}
+      {!shown && changes.some(keepsGray) && <p>{t("grayClientsUnaffected")}</p>}
       {shown && <Preview change={shown} notice={notice} />}
       {props.children}
+      {withdrawn.length > 0 && (
+        <Checkbox
+          label={t("restartGray", { list: formatList(withdrawn) })}
+          isChecked={restartsGray}
+          onChange={setRestartsGray}
+        />
+      )}
       {listeners && !revertible && <Recipients listeners={listeners} />}
       <div class="publish-options">
         <Findings changes={changes} />

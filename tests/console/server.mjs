@@ -56,8 +56,8 @@ async function node(data, flags, previous = {}) {
 }
 
 /** Starts a cluster from QUORATE_BINARY, or from the debug build by default. `flags` apply to the first node only. */
-export async function start(size = 1, flags = [], sharedFlags = []) {
-  const home = await mkdtemp(join(tmpdir(), "quorate-console-"));
+export async function start(size = 1, flags = [], sharedFlags = [], parent = tmpdir()) {
+  const home = await mkdtemp(join(parent, "quorate-console-"));
   const secret = join(home, "password");
   await writeFile(secret, PASSWORD);
   const clusterSecret = join(home, "cluster-secret");

@@ -3,9 +3,9 @@
 import { launch, logIn, open } from "./browser.mjs";
 import { NAME, PASSWORD, start } from "./server.mjs";
 
-/** Starts the browser and servers for one test file. The flags apply to every node. */
-export async function startFixture(size = 1, flags = []) {
-  const [browser, server] = await Promise.all([launch(), start(size, [], flags)]);
+/** Starts the browser and servers for one test file. The flags apply to every node, whose data is in `parent`. */
+export async function startFixture(size = 1, flags = [], parent = undefined) {
+  const [browser, server] = await Promise.all([launch(), start(size, [], flags, parent)]);
   return {
     browser,
     server,

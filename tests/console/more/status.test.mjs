@@ -8,6 +8,7 @@ import { startFixture, editor } from "../user_actions.mjs";
 import { NAME, PASSWORD, start, until } from "../server.mjs";
 
 const DETECTION = { timeout: 30_000 };
+const RECOVERY_COMMANDS = ["quorate backup --stale FILE", "quorate cluster recover --data-dir DIR"];
 
 let world;
 let server;
@@ -84,7 +85,35 @@ test("pages render under a red banner without quorum, also after a reload and in
   await page.getByText("多数节点不可达。").waitFor();
   const alarm = await page.getByRole("alert").filter({ hasText: "请启动这些节点" }).innerText();
   for (const { http } of members.filter((it) => it.id !== nodeId)) assert.ok(alarm.includes(http), alarm);
-  assert.doesNotMatch(alarm.replace("quorate cluster recover", ""), /[a-z]/i);
+  const untranslated = RECOVERY_COMMANDS.reduce((text, command) => text.replace(command, ""), alarm);
+  assert.doesNotMatch(untranslated, /[a-z]/i);
+  await close();
+});
+
+test("the overview and the cluster page have all steps of a recovery, in both languages", async () => {
+  const { page, close } = await world.enter("/console/cluster");
+  await page.getByRole("row", { name: "This node" }).waitFor();
+  freeze(1);
+  freeze(2);
+  const assertRemedy = async (steps) => {
+    const commands = page.getByRole("main").locator("code").filter({ hasText: /^quorate (backup|cluster)/ });
+    await commands.first().waitFor(DETECTION);
+    assert.deepEqual(await commands.allInnerTexts(), RECOVERY_COMMANDS);
+    const remedy = await commands.first().locator("..").innerText();
+    assert.match(remedy, steps);
+    assert.doesNotMatch(remedy, /`/);
+  };
+  for (const [overview, clusterPage, steps] of [
+    ["Overview", "Cluster", /newer than any backup.*stop all nodes.*highest revision.*restore its backup/],
+    ["概览", "集群", /比备份更新.*停止所有节点.*版本号最高.*恢复其备份/],
+  ]) {
+    for (const name of [overview, clusterPage]) {
+      await page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
+      await page.getByRole("heading", { name, exact: true }).waitFor();
+      await assertRemedy(steps);
+    }
+    if (overview === "Overview") await page.getByRole("button", { name: "中文" }).click();
+  }
   await close();
 });
 

@@ -113,8 +113,10 @@ export function formatDuration(ms: number): string {
 }
 
 const MIB = 1 << 20;
+const GIB = 1 << 30;
 
-export const formatSize = (bytes: number): string =>
-  bytes < MIB
-    ? `${formatNumber(Math.ceil(bytes / 1024))} KiB`
-    : `${formatNumber(Math.round((10 * bytes) / MIB) / 10)} MiB`;
+export function formatSize(bytes: number): string {
+  if (bytes < MIB) return `${formatNumber(Math.ceil(bytes / 1024))} KiB`;
+  const [size, unit] = bytes < GIB ? [MIB, "MiB"] : [GIB, "GiB"];
+  return `${formatNumber(Math.round((10 * bytes) / size) / 10)} ${unit}`;
+}

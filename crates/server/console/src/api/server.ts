@@ -15,11 +15,11 @@ export async function getServerAddresses(signal?: AbortSignal): Promise<string[]
   return text.split("\n").filter(Boolean);
 }
 
-/** Returns the number of committed entries that each node has not applied, by node ID. Omits silent nodes. */
-export async function getReplicationLag(signal?: AbortSignal): Promise<Map<string, number>> {
-  const { nodes } = await requestJson("GET", "/quorate/v1/cluster/replication", { signal });
-  return new Map(nodes.flatMap(({ id, lag }) => (lag === null ? [] : [[id, lag]])));
-}
+export type Replication = Schemas["Replication"];
+
+/** Returns the data size and its quota, and each node's lag and disk space. */
+export const getReplication = (signal?: AbortSignal): Promise<Replication> =>
+  requestJson("GET", "/quorate/v1/cluster/replication", { signal });
 
 /** A condition that needs an operator. */
 export type Alarm = Schemas["Status"]["alarms"][number];

@@ -14,6 +14,8 @@ export const CLUSTER = {
   lagNone: ["In sync", "已同步"],
   lagOne: ["1 entry", "1 条"],
   lagMany: ["{n} entries", "{n} 条"],
+  nodeDisk: ["Disk use", "磁盘使用"],
+  nodeDiskUse: ["{percent}% of {total}", "{percent}%（共 {total}）"],
   nodeVersion: ["Version", "版本"],
   nodeConnections: ["gRPC clients", "gRPC 连接数"],
   nodePeerAddress: ["Peer address", "Raft 地址"],
@@ -28,6 +30,8 @@ export const CLUSTER = {
   raftTermNote: ["Increases with each election", "每次选举后递增"],
   clusterRevision: ["Revision", "数据版本号"],
   clusterRevisionNote: ["Latest applied on this node", "当前节点已应用的最新值"],
+  clusterDataSize: ["Data size", "数据大小"],
+  clusterQuotaUse: ["{percent}% of the {total} quota", "占配额 {total} 的 {percent}%"],
   votingNodes: ["Voting nodes", "投票节点"],
   clusterHealthy: ["Healthy", "健康"],
   clusterDegraded: ["Needs attention", "有告警"],
@@ -39,10 +43,7 @@ export const CLUSTER = {
   toleranceMany: ["{n} nodes can fail", "可容忍 {n} 个节点故障"],
 
   alarmDetails: ["Details", "详情（英文）"],
-  alarm_quorum_lost: [
-    "Cannot reach {nodes}. Start these nodes or repair the network to restore quorum. If their data is lost, run quorate cluster recover on a surviving node.",
-    "无法连接 {nodes}。请启动这些节点或修复网络，以恢复写入。如果其数据已丢失，请在幸存节点上运行 quorate cluster recover。",
-  ],
+  alarm_quorum_lost: ["Cannot reach {nodes}. {remedy}", "无法连接 {nodes}。{remedy}"],
   alarm_member_unreachable: [
     "Cannot reach {nodes}. Check the process and the network.",
     "无法连接 {nodes}。请检查节点进程和网络。",

@@ -79,8 +79,8 @@ export const PROBLEMS = {
   problem_webhook_disabled: ["Webhook {name} is disabled", "Webhook {name} 已停用"],
 
   remedy_quorum_lost: [
-    "Start the nodes or repair the network. If their data is lost, run quorate cluster recover.",
-    "启动这些节点或修复网络。如果其数据已丢失，请运行 quorate cluster recover。",
+    "Start the nodes or repair the network. If their data is lost, keep this node's data, which may be newer than any backup. Save each running node's data with `quorate backup --stale FILE`, and stop all nodes. Then run `quorate cluster recover --data-dir DIR` on the surviving node with the highest revision, or restore its backup if its data directory is lost.",
+    "请启动这些节点或修复网络。如果其数据已丢失，请保留本节点的数据，它可能比备份更新。先用 `quorate backup --stale FILE` 保存每个运行中节点的数据，再停止所有节点，然后在数据版本号最高的幸存节点上运行 `quorate cluster recover --data-dir DIR`；若其数据目录已丢失，则恢复其备份。",
   ],
   remedy_member_unreachable: ["Start, replace or remove the member.", "启动、替换或移除该成员。"],
   remedy_no_leader: ["Check the other nodes' logs and disks.", "检查其他节点的日志和磁盘。"],

@@ -1,10 +1,18 @@
-// The cluster page: node roles, replication lag, alarms, the last backup and encryption keys.
+// The cluster page: node roles, replication lag, data size, disk use, alarms, the last backup and encryption keys.
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { getCluster, getConnectionCounts, getReplicationLag, type Node, transferLeadership } from "../../api/server.ts";
+import {
+  getCluster,
+  getConnectionCounts,
+  getReplication,
+  type Node,
+  type Replication,
+  transferLeadership,
+} from "../../api/server.ts";
 import { Badge, Status } from "../../components/badge.tsx";
+import { CodeSpans } from "../../components/code_spans.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Page } from "../../components/page.tsx";
@@ -12,9 +20,9 @@ import { RowActions } from "../../components/row_actions.tsx";
 import { Stat } from "../../components/stat.tsx";
 import { showToast } from "../../components/toast.tsx";
 import { usePolling, useQuery } from "../../hooks/query.ts";
-import { formatNumber, t } from "../../i18n.ts";
+import { formatNumber, formatSize, t } from "../../i18n.ts";
 import { can } from "../../permissions.ts";
-import { hasQuorum, isNodeUnreachable } from "../../status.ts";
+import { clusterStatus, hasQuorum, isNodeUnreachable } from "../../status.ts";
 import { BackupHealth, EncryptionCard } from "./data_protection.tsx";
 import { Alarms, HealthStats } from "./health.tsx";
 
@@ -24,6 +32,7 @@ const COLUMNS = [
   "nodeRole",
   "state",
   "nodeLag",
+  "nodeDisk",
   "nodeConnections",
   "nodeVersion",
   "nodePeerAddress",
@@ -34,9 +43,22 @@ interface NodeRowProps {
   node: Node;
   isServing: boolean;
   version: string | null;
-  lag: number | undefined;
+  replica: Replication["nodes"][number] | undefined;
   connections: number | undefined;
   onTransfer: () => void;
+}
+
+const usage = (used: number, total: number) => ({ percent: Math.floor((100 * used) / total), total: formatSize(total) });
+
+function DataSize({ report }: { report: Replication | undefined }): JSX.Element {
+  return (
+    <Stat
+      label={t("clusterDataSize")}
+      value={report && formatSize(report.dataBytes)}
+      note={report && t("clusterQuotaUse", usage(report.dataBytes, report.dataQuotaBytes))}
+      tone={clusterStatus.value?.alarms.some((it) => it.code === "data_quota") ? "warn" : undefined}
+    />
+  );
 }
 
 function NodeStatus({ node }: { node: Node }): JSX.Element {
@@ -48,7 +70,8 @@ function NodeStatus({ node }: { node: Node }): JSX.Element {
   );
 }
 
-function NodeRow({ node, isServing, version, lag, connections, onTransfer }: NodeRowProps): JSX.Element {
+function NodeRow({ node, isServing, version, replica, connections, onTransfer }: NodeRowProps): JSX.Element {
+  const { lag = null, disk } = replica ?? {};
   const mayTransfer = node.role === "follower" && node.isReachable && hasQuorum.value && can("w", { area: "members" });
   return (
     <tr>
@@ -65,12 +88,15 @@ function NodeRow({ node, isServing, version, lag, connections, onTransfer }: Nod
         <NodeStatus node={node} />
         {node.waits !== null && (
           <p class="muted" lang="en">
-            {node.waits}
+            <CodeSpans text={node.waits} />
           </p>
         )}
       </td>
       <td data-label={t("nodeLag")}>
-        {lag === undefined ? "–" : t(lag === 0 ? "lagNone" : lag === 1 ? "lagOne" : "lagMany", { n: lag })}
+        {lag === null ? "–" : t(lag === 0 ? "lagNone" : lag === 1 ? "lagOne" : "lagMany", { n: lag })}
+      </td>
+      <td data-label={t("nodeDisk")}>
+        {disk ? t("nodeDiskUse", usage(disk.usedBytes, disk.usedBytes + disk.freeBytes)) : "–"}
       </td>
       <td data-label={t("nodeConnections")}>{connections === undefined ? "–" : formatNumber(connections)}</td>
       <td data-label={t("nodeVersion")}>{version ?? "–"}</td>
@@ -90,11 +116,11 @@ function NodeRow({ node, isServing, version, lag, connections, onTransfer }: Nod
 export function ClusterPage(): JSX.Element {
   const cluster = useQuery(getCluster, []);
   const connections = useQuery(getConnectionCounts, []);
-  const lag = useQuery(getReplicationLag, []);
+  const replication = useQuery(getReplication, []);
   const [target, setTarget] = useState<Node | undefined>(undefined);
   usePolling(POLL_INTERVAL_MS, cluster);
   usePolling(POLL_INTERVAL_MS, connections, can("r", { area: "clients" }));
-  usePolling(POLL_INTERVAL_MS, lag);
+  usePolling(POLL_INTERVAL_MS, replication);
   const leader = cluster.data?.members.find((it) => it.role === "leader");
   return (
     <Page title={t("navCluster")} description={t("clusterDescription")}>
@@ -106,6 +132,7 @@ export function ClusterPage(): JSX.Element {
               <HealthStats />
               <Stat label={t("raftTerm")} value={term} note={t("raftTermNote")} />
               <Stat label={t("clusterRevision")} value={revision} note={t("clusterRevisionNote")} />
+              <DataSize report={replication.data} />
               {can("r", { area: "backup" }) && <BackupHealth />}
             </div>
             <div class="table-scroll">
@@ -124,7 +151,7 @@ export function ClusterPage(): JSX.Element {
                       node={it}
                       isServing={it.id === nodeId}
                       version={it.release ?? (it.id === nodeId ? release : null)}
-                      lag={lag.data?.get(it.id)}
+                      replica={replication.data?.nodes.find(({ id }) => id === it.id)}
                       connections={connections.data?.get(it.http)}
                       onTransfer={() => setTarget(it)}
                     />

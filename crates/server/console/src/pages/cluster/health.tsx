@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 
 import type { Alarm } from "../../api/server.ts";
 import { Alert } from "../../components/alert.tsx";
+import { CodeSpans } from "../../components/code_spans.tsx";
 import { Stat } from "../../components/stat.tsx";
 import { currentProblem } from "../../components/status_banner.tsx";
 import { formatList, t } from "../../i18n.ts";
@@ -81,13 +82,16 @@ const OUTAGE_CODES = new Set(["quorum_lost", "no_leader", "disk_failing", "store
 
 function AlarmAlert({ alarm: { code, nodes, message } }: { alarm: Alarm }): JSX.Element {
   const known = ALARM_CODES.find((it) => it === code);
+  const values = { nodes: formatList(nodes), remedy: t("remedy_quorum_lost") };
   return (
     <Alert tone={OUTAGE_CODES.has(code) ? "bad" : "warn"}>
-      {known === undefined ? code : t(`alarm_${known}`, { nodes: formatList(nodes) })}
+      <CodeSpans text={known === undefined ? code : t(`alarm_${known}`, values)} />
       {message !== null && (
         <details>
           <summary>{t("alarmDetails")}</summary>
-          <p lang="en">{message}</p>
+          <p lang="en">
+            <CodeSpans text={message} />
+          </p>
         </details>
       )}
     </Alert>

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 
 import { explainDeliveryError } from "../../api/integrations.ts";
 import type { Problem, ProblemSubject } from "../../api/problems.ts";
+import { CodeSpans } from "../../components/code_spans.tsx";
 import { formatList, language, type MessageKey, t } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
 import { href } from "../../router.ts";
@@ -24,7 +25,11 @@ interface ProblemText {
 
 type Subject<T> = Extract<ProblemSubject, { type: T }>;
 
-const english = (text: string): ComponentChildren => <span lang="en">{text}</span>;
+const english = (text: string): ComponentChildren => (
+  <span lang="en">
+    <CodeSpans text={text} />
+  </span>
+);
 const untranslated = ({ summary, cause, nextStep }: Problem): ProblemText => ({
   title: summary,
   cause: english(cause),

@@ -5,6 +5,7 @@ import { useMemo, useState } from "preact/hooks";
 
 import { getProblems, type Problem, type ProblemReport } from "../../api/problems.ts";
 import { Badge } from "../../components/badge.tsx";
+import { CodeSpans } from "../../components/code_spans.tsx";
 import { LoadState } from "../../components/load_state.tsx";
 import { Card } from "../../components/page.tsx";
 import { RelativeTime } from "../../components/time.tsx";
@@ -48,7 +49,9 @@ export function ProblemRow({ problems }: { problems: Problem[] }): JSX.Element |
             {alike.map((it) => (
               <p key={it.cause}>{problemText(it).cause}</p>
             ))}
-            <p class="muted">{t("problemNextStep", { text })}</p>
+            <p class="muted">
+              <CodeSpans text={t("problemNextStep", { text })} />
+            </p>
           </div>
         ))}
       </div>

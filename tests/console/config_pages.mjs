@@ -1,5 +1,7 @@
 // Locators and steps that the tests of the configuration pages share.
 
+import assert from "node:assert/strict";
+
 import { editor, review, write } from "./user_actions.mjs";
 
 export const configUrl = (id, query = "") => `/console/config?group=DEFAULT_GROUP&id=${id}${query}`;
@@ -8,6 +10,14 @@ export const tab = (page, name) => page.locator(".tabs").getByRole("link", { nam
 export const navigateTo = (page, name) =>
   page.getByRole("navigation", { name: "Main" }).getByRole("link", { name }).click();
 export const isDestructive = (locator) => locator.evaluate((element) => element.classList.contains("danger"));
+
+/** Waits until an input is marked as invalid, and described by an error with this text. */
+export async function assertFieldError(input, text) {
+  const error = input.locator("..").locator(".error").filter({ hasText: text });
+  await error.waitFor();
+  assert.equal(await error.getAttribute("id"), await input.getAttribute("aria-describedby"));
+  assert.equal(await input.getAttribute("aria-invalid"), "true");
+}
 
 /** Replaces a config's content in the editor and opens the review. */
 export async function reviewEdit(page, id, content) {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { crc32 } from "node:zlib";
 
-import { button, confirm } from "../config_pages.mjs";
+import { assertFieldError, button, confirm } from "../config_pages.mjs";
 import { startFixture } from "../user_actions.mjs";
 
 let world;
@@ -108,5 +108,38 @@ test("the preview shows a policy's refusal, and masks a diff until it is reveale
   assert.equal(await diff.getByText("stored-secret").count(), 0);
   await button(diff, "Reveal").click();
   await diff.getByText("stored-secret").waitFor();
+  await close();
+});
+
+test("an archive that cannot be imported is explained at its field, in both languages", async () => {
+  const listed = (fields) => ({
+    "G/a": "1",
+    ".metadata.yml": `metadata:\n- {group: G, dataId: a, type: text, ${fields}}\n`,
+  });
+  const cases = [
+    [{ "G/a": " " }, "G/a: Content: Cannot be blank.", "G/a: 配置内容：不能为空。"],
+    [{ "my group/a": "1" }, "my group/a: Group: Use only A-Z", "my group/a: 分组：只能包含英文字母"],
+    [{ [`G/${"a".repeat(257)}`]: "1" }, "Data ID: Use at most 256 characters.", "Data ID：最多 256 个字符。"],
+    [listed(`desc: ${"d".repeat(129)}`), "Description: Use at most 128 characters.", "描述：最多 128 个字符。"],
+    [listed("configTags: 'a,b,c,d,e,f'"), "Tags: Use at most 5 tags", "标签：最多 5 个标签"],
+    [{ "a.yaml": "1" }, "a.yaml: expected an entry named GROUP/DATA-ID", "其中没有配置"],
+    [{ "G/a": Buffer.of(0xb2, 0xe2) }, "save G/a as UTF-8", "请将 G/a 保存为 UTF-8"],
+    [undefined, "the file is not a ZIP archive", "不是完整的 ZIP 文件"],
+  ];
+  const { page, close } = await world.enter("/console/configs");
+  const input = page.getByRole("dialog").getByLabel("ZIP");
+  const choose = (buffer) => input.setInputFiles({ name: "a.zip", mimeType: "application/zip", buffer });
+  for (const [at, action] of ["Import", "导入"].entries()) {
+    await button(page, action).click();
+    for (const [files, ...texts] of cases) {
+      await choose(files ? zip(files) : Buffer.from("text"));
+      await assertFieldError(input, texts[at]);
+    }
+    await choose(zip(listed("configTags: 'a, b,c,d,e'")));
+    await button(page.getByRole("dialog"), action).click({ trial: true });
+    assert.equal(await input.getAttribute("aria-invalid"), "false");
+    await button(page, at === 0 ? "Cancel" : "取消").click();
+    if (at === 0) await button(page, "中文").click();
+  }
   await close();
 });

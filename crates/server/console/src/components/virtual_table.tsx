@@ -242,8 +242,11 @@ interface RowCheckboxProps {
 }
 
 export function RowCheckbox({ name, isPicked, isPartial = false, onToggle }: RowCheckboxProps): JSX.Element {
-  const isMixed = isPartial && !isPicked;
-  return <input type="checkbox" aria-label={name} checked={isPicked} indeterminate={isMixed} onChange={onToggle} />;
+  // A click resets the property, and Preact would not set an unchanged value again.
+  const mark = (input: HTMLInputElement | null) => {
+    if (input !== null) input.indeterminate = isPartial && !isPicked;
+  };
+  return <input type="checkbox" aria-label={name} checked={isPicked} ref={mark} onChange={onToggle} />;
 }
 
 /** Moves the focus between rows with the up and down arrow keys. */

@@ -80,7 +80,7 @@ for (const [language, { labels, errors, content, publish }] of Object.entries({ 
 }
 
 test("a name may have other letters if the server allows them", async () => {
-  const lenient = await startFixture(1, ["--param-check", "false"]);
+  const lenient = await startFixture(1, ["--param-check=false"]);
   try {
     const { page, close } = await lenient.enter("/console/new");
     await field(page, "Data ID").fill("订单.yaml");

@@ -20,7 +20,8 @@ after(() => world?.end());
 
 const publish = (namespaceId, id, content) => server.publish(id, content, { namespaceId, type: "yaml" });
 /** Returns the content that a client at the gray release's address gets. */
-const served = (tenant, dataId) => server.request("GET", "/nacos/v1/cs/configs", { tenant, dataId, group: "DEFAULT_GROUP" });
+const served = (tenant, dataId) =>
+  server.request("GET", "/nacos/v1/cs/configs", { tenant, dataId, group: "DEFAULT_GROUP" });
 const removal = (namespace, dataId) => ({ remove: { namespace, group: "DEFAULT_GROUP", dataId } });
 
 async function publishWithGray(namespaceId, dataId) {

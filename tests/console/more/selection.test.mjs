@@ -92,8 +92,8 @@ test("the selections of a comparison and of instances follow their lists", async
   await page.getByRole("searchbox", { name: "Data ID" }).fill("item-1");
   await button(page, "Clone 1 to public").waitFor();
 
-  const instance = (method, port) =>
-    world.server.request(method, "/nacos/v1/ns/instance", { serviceName: "s", ip: "127.0.0.1", port, ephemeral: false });
+  const fields = { serviceName: "s", ip: "127.0.0.1", ephemeral: false };
+  const instance = (method, port) => world.server.request(method, "/nacos/v1/ns/instance", { ...fields, port });
   for (const port of world.server.ports) await instance("POST", port);
   await page.goto("/console/service?ns=public&group=DEFAULT_GROUP&name=s");
   await checkbox(page, "Select all").check();

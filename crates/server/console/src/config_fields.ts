@@ -28,7 +28,8 @@ export function nameError(part: "dataId" | "group", name: string, rejection?: un
   );
 }
 
-export const splitTags = (tags: string): string[] => [...new Set(tags.split(",").map((it) => it.trim()))].filter(Boolean);
+export const splitTags = (tags: string): string[] =>
+  [...new Set(tags.split(",").map((it) => it.trim()))].filter(Boolean);
 
 export const tagsRule = (): string => t("configTagsRule", TAG_LIMITS);
 

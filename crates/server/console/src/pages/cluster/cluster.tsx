@@ -48,7 +48,10 @@ interface NodeRowProps {
   onTransfer: () => void;
 }
 
-const usage = (used: number, total: number) => ({ percent: Math.floor((100 * used) / total), total: formatSize(total) });
+const usage = (used: number, total: number) => ({
+  percent: Math.floor((100 * used) / total),
+  total: formatSize(total),
+});
 
 function DataSize({ report }: { report: Replication | undefined }): JSX.Element {
   return (

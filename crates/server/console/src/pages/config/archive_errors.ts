@@ -14,7 +14,7 @@ const REASONS: [RegExp, (text: string, ...groups: string[]) => string][] = [
   [/too long desc, over (\d+)/g, (_, n = "") => tooLong("description", n)],
   [/Param '(\w+)' is illegal, the param length \D+(\d+)\./g, (_, name = "", n = "") => tooLong(nameField(name), n)],
   [/Param '(\w+)' is illegal[^;]*/g, (_, name = "") => fieldError(nameField(name), t("configNameRule"))],
-  [/the (file is not a ZIP archive|ZIP archive is truncated or corrupt)/g, (it) => translateServerText(it, "archiveInvalid")],
+  [/the (file is not a ZIP|ZIP archive is truncated).*/g, (it) => translateServerText(it, "archiveInvalid")],
   [/the archive (is empty|contains no configurations.*)/g, (it) => translateServerText(it, "archiveEmpty")],
   [/cannot read the archive: (.+) is not UTF-8; convert it/g, (_, name = "") => t("archiveEncoding", { name })],
 ];

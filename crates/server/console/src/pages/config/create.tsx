@@ -235,7 +235,13 @@ export function CreateConfigPage(): JSX.Element {
             isRequired
             isFirst
           />
-          <Field label={t("group")} value={group} error={errorOf("group", key.group)} onInput={changeGroup} isRequired />
+          <Field
+            label={t("group")}
+            value={group}
+            error={errorOf("group", key.group)}
+            onInput={changeGroup}
+            isRequired
+          />
           <NoteField note={note} onInput={setNote} />
         </div>
         <div class="config-fields">

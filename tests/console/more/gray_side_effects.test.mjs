@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { button, configUrl, confirm } from "../config_pages.mjs";
+import { button, confirm } from "../config_pages.mjs";
 import { createNamespace, createUser, postAs, postJson } from "../management.mjs";
 import { until } from "../server.mjs";
 import { startFixture } from "../user_actions.mjs";
@@ -31,7 +31,7 @@ async function publishWithGray(namespaceId, dataId) {
 }
 
 async function openRestore(namespace, id) {
-  const opened = await world.enter(configUrl(id, `&ns=${namespace}&tab=history`));
+  const opened = await world.enter(`/console/changes?ns=${namespace}&q=${id}`);
   await button(opened.page, "Restore").click();
   const dialog = opened.page.getByRole("dialog");
   await dialog.getByText("a: regular").waitFor();

@@ -105,7 +105,7 @@ test("the overview and the cluster page have all steps of a recovery, in both la
   };
   for (const [overview, clusterPage, steps] of [
     ["Overview", "Cluster", /newer than any backup.*stop all nodes.*highest revision.*restore its backup/],
-    ["概览", "集群", /比备份更新.*停止所有节点.*版本号最高.*恢复其备份/],
+    ["概览", "集群管理", /比备份更新.*停止所有节点.*版本号最高.*恢复其备份/],
   ]) {
     for (const name of [overview, clusterPage]) {
       await page.getByRole("navigation").getByRole("link", { name, exact: true }).click();

@@ -49,7 +49,7 @@ test("a publish that validation rules reject is explained in Chinese", async (t)
   t.after(close);
   await page.getByLabel("Data ID").fill("a.json");
   await write(page, page.locator(".cm-content"), "[1 2]");
-  await button(page, "仍然发布").click();
+  await button(page, "发布").click();
   await page.getByText("第 1 行第 4 列有语法错误：此处应为 `,` 或 `]`").waitFor();
 });
 

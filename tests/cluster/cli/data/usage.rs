@@ -174,25 +174,32 @@ async fn callers_include_every_protocol_and_outlive_their_connection() {
 }
 
 #[tokio::test]
-async fn subscriber_has_the_name_that_its_config_connection_sent() {
+async fn subscriber_is_named_by_its_header_or_else_its_config_connection() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
     let (cli, node) = (Cli::new(&cluster), &cluster.nodes()[0]);
     cli.ok("service register g/orders 127.0.0.8:80 --ephemeral").await;
     let mut config = GrpcClient::set_up(node.grpc()).await.unwrap();
     config.query(&Key::new("app.yml")).await.unwrap();
-    let mut naming = GrpcClient::connect(node.grpc()).await.unwrap();
     let setup = json!({"clientVersion": "Test:v1", "abilityTable": {},
         "labels": {"source": "sdk", "module": "naming"}});
-    naming.open_stream(payload("ConnectionSetupRequest", setup.to_string())).await.unwrap();
-    naming.next().await.unwrap();
     let body = json!({"namespace": "public", "groupName": "g", "serviceName": "orders",
         "subscribe": true});
-    assert!(naming.request("SubscribeServiceRequest", &body).await.unwrap().is_success());
-    wait_until_eq("test true".to_owned(), async || {
+    let mut connections = Vec::new();
+    for name in ["", "watcher"] {
+        let mut naming = GrpcClient::connect(node.grpc()).await.unwrap();
+        naming.open_stream(payload("ConnectionSetupRequest", setup.to_string())).await.unwrap();
+        naming.next().await.unwrap();
+        let headers = [("app", name)];
+        let response = naming.request_with("SubscribeServiceRequest", &headers, &body).await;
+        assert!(response.unwrap().is_success());
+        connections.push(naming);
+    }
+    wait_until_eq("test true, watcher true".to_owned(), async || {
         let report = cli.json("service callers g/orders").await;
         columns(&report["callers"], &["application", "isSubscribed"]).join(", ")
     })
     .await;
+    drop(connections);
 }
 
 #[tokio::test]

@@ -17,6 +17,8 @@ const MAX_MESSAGE: usize = 10 * 1024 * 1024;
 pub(super) const CREDENTIALS: [&str; 4] = ["Authorization", "accessToken", "username", "password"];
 /// The header with which the Java SDK marks a config read for a listener.
 pub(super) const NOTIFY: &str = "notify";
+/// The header with the application name of a naming request.
+pub(super) const APPLICATION: &str = "app";
 /// Size in bytes up to which a message is accepted even if the memory budget for requests is
 /// exhausted.
 const SMALL: usize = 1024;
@@ -127,9 +129,9 @@ impl MessageReader {
         let mut payload = Payload::decode(message).map_err(malformed)?;
         // Drop the unused headers, which in a map take many times their wire size.
         if let Some(metadata) = &mut payload.metadata {
-            metadata
-                .headers
-                .retain(|name, _| name == NOTIFY || CREDENTIALS.contains(&name.as_str()));
+            metadata.headers.retain(|name, _| {
+                name == NOTIFY || name == APPLICATION || CREDENTIALS.contains(&name.as_str())
+            });
         }
         Ok(Some(payload))
     }

@@ -393,7 +393,7 @@ fn subscriber(connection: &Connection, clusters: &str) -> Subscriber {
     let setup = connection.setup();
     let (ip, agent) =
         setup.map(|it| (it.client_ip.clone(), it.version.clone())).unwrap_or_default();
-    let app = connection.application().filter(|it| !it.is_empty()).unwrap_or("unknown");
+    let app = connection.application().unwrap_or("unknown");
     Subscriber {
         client: connection.id.clone(),
         ip,

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{CloseReason, Connection};
+use crate::api::grpc::message_reader::APPLICATION;
 use crate::api::grpc::payload::truncate;
+use crate::domain::clients::application::chosen_name;
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::model::facts::{ChannelFacts, connection_id, credential_id};
 use crate::domain::clients::model::report::{ChannelKind, ClientChannel};
@@ -28,9 +30,10 @@ impl Connection {
         self.history.record_identity(&self.identity(), &self.peer.ip().to_string());
     }
 
-    /// Records the application name in a request's headers.
+    /// Records the application name in a request's headers, unless it is an SDK's placeholder.
     pub(in crate::api::grpc) fn record_application(&self, headers: &BTreeMap<String, String>) {
-        if let Some(name) = headers.get("app")
+        if let Some(name) = headers.get(APPLICATION)
+            && chosen_name(Some(name.as_str())).is_some_and(|it| !it.is_empty())
             && self.header_application.get().is_none()
         {
             self.header_application.get_or_init(|| truncate(name.clone()));

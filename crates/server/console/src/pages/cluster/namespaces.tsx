@@ -73,7 +73,7 @@ function NamespaceDialog({ target, onDone, onClose }: NamespaceDialogProps): JSX
   };
   const save = async () => {
     if (target === undefined) await createNamespace(id.trim(), name.trim(), description).catch(explain);
-    else await editNamespace(target.id, name.trim(), description);
+    else await editNamespace(target.id, name === target.name ? name : name.trim(), description);
     showToast(t(target === undefined ? "namespaceCreated" : "namespaceSaved", { name: name.trim() }));
     onDone();
   };

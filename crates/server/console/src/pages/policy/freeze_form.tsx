@@ -86,13 +86,15 @@ function timeInWeek({ day, time }: { day: string; time: string }): string {
 
 function useWeeklyPeriod(base: FreezeWindow): PeriodForm {
   const [bounds, setBounds] = useState(parseWeekly(asText(base.weekly) || "Fri 18:00-Mon 08:00"));
+  // An unchanged window keeps its spelling.
+  const written = JSON.stringify(bounds) === JSON.stringify(parseWeekly(asText(base.weekly))) && base.weekly;
   const [offset, setOffset] = useState(asText(base.utcOffset) || utcOffset());
   const [start, end] = bounds.map(({ day, time }) => `${day} ${time}`);
   const isEmpty = new Set(bounds.map(timeInWeek)).size === 1;
   const errors = bounds.map(({ time }) => (TIME.test(time) && !isEmpty ? undefined : t("freezeTimeRule")));
   const offsetError = OFFSET.test(offset) ? undefined : t("policyField_utcOffset");
   return {
-    period: offsetError || errors.some(Boolean) ? undefined : { weekly: `${start}-${end}`, utcOffset: offset },
+    period: offsetError || errors.some(Boolean) ? undefined : { weekly: written || `${start}-${end}`, utcOffset: offset },
     fields: (
       <>
         {bounds.map((bound, at) => (
@@ -140,7 +142,7 @@ export function FreezeForm({ base, isReady = true, onDone, children, ...props }:
       {...props}
       size="medium"
       isReady={isReady && period !== undefined && isValidNote(reason)}
-      onDone={() => onDone({ ...period, reason: reason.trim() || undefined })}
+      onDone={() => onDone({ ...period, reason: reason === base?.reason ? reason : reason.trim() || undefined })}
     >
       {children}
       <SelectField

@@ -12,7 +12,7 @@ import { RowActions } from "../../components/row_actions.tsx";
 import { t } from "../../i18n.ts";
 import { asObject, asObjects, type JsonObject, omit } from "../../json.ts";
 import { namespace } from "../../router.ts";
-import { CustomSteps, parseSteps, toStepInput } from "../config/custom_steps.tsx";
+import { CustomSteps, parseSteps, type StepInput, toStepInput } from "../config/custom_steps.tsx";
 import { explainField, type InvalidField } from "../config/invalid_field.ts";
 import { GatesField, parseGate } from "./gate_fields.tsx";
 
@@ -26,6 +26,18 @@ const STANDARD = {
 };
 const NAME = /^(?!(default|none)$)[\w-]{0,64}$/;
 
+type WrittenStep = StepInput & { written?: JsonObject };
+
+const fromStep = (written: JsonObject): WrittenStep => ({ ...toStepInput(written), written });
+
+/** Returns a step's JSON, in which the fields that the user did not edit stay as they were written. */
+function toStep({ written, ...input }: WrittenStep): object | undefined {
+  const before = written && toStepInput(written);
+  if (before?.kind !== input.kind || before.value !== input.value) return parseSteps([input])?.steps[0];
+  const { bake, manual } = input;
+  return { ...written, ...(bake !== before.bake && { bake: bake.trim() }), ...(manual !== before.manual && { manual }) };
+}
+
 interface StrategyDialogProps {
   /** Empty for a new strategy. */
   name: string;
@@ -38,16 +50,12 @@ function StrategyDialog({ all, onSave, onClose, ...props }: StrategyDialogProps)
   const isNew = props.name === "";
   const base = asObject(isNew ? STANDARD : all[props.name]);
   const [name, setName] = useState(props.name);
-  // Steps that the user does not edit are saved as they were written.
-  const [written] = useState(
-    () => new Map(asObjects(base["steps"] ?? STANDARD.steps).map((it) => [toStepInput(it), it])),
-  );
-  const [inputs, setInputs] = useState([...written.keys()]);
+  const [inputs, setInputs] = useState(() => asObjects(base["steps"] ?? STANDARD.steps).map(fromStep));
   const [gates, setGates] = useState(asObjects(base["gates"]));
   const [onUnknown, setOnUnknown] = useState(base["onUnknown"]);
   const [rejected, setRejected] = useState<InvalidField & { inputs: unknown; gates: unknown }>();
   const invalid = rejected?.inputs === inputs && rejected.gates === gates ? rejected : undefined;
-  const steps = inputs.map((it) => written.get(it) ?? parseSteps([it])?.steps[0]);
+  const steps = inputs.map(toStep);
   const isTaken = isNew && Object.hasOwn(all, name);
   const nameError = isTaken ? t("integrationNameTaken") : NAME.test(name) ? undefined : t("strategyNameRule");
   const save = async () => {

@@ -17,7 +17,7 @@ export const CLUSTER = {
   nodeDisk: ["Disk use", "磁盘使用"],
   nodeDiskUse: ["{percent}% of {total}", "{percent}%（共 {total}）"],
   nodeVersion: ["Version", "版本"],
-  nodeConnections: ["gRPC clients", "gRPC 连接数"],
+  nodeConnections: ["gRPC connections", "gRPC 连接数"],
   nodePeerAddress: ["Peer address", "Raft 地址"],
   thisNode: ["This node", "当前节点"],
   makeLeader: ["Make leader", "设为 Leader"],

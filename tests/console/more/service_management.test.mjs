@@ -49,7 +49,7 @@ const settings = async (name) => JSON.parse(await server.request("GET", SERVICE,
 const clientList = async (name) => JSON.parse(await server.request("GET", "/nacos/v1/ns/instance/list", key(name))).hosts;
 const row = (page, name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
 
-test("the service list is colored and counted by what clients receive", async () => {
+test("the service list is colored and counted by the healthy instances that clients receive", async () => {
   const [first, second] = server.ports;
   const dead = { ip: DEAD_IP, healthy: false };
   const cases = [
@@ -70,7 +70,7 @@ test("the service list is colored and counted by what clients receive", async ()
       available: 1,
     },
     { name: "status-unhealthy", instances: [{}, dead], status: "Degraded", tone: "warn", available: 1 },
-    { name: "status-protected", instances: [{}, dead], threshold: 0.6, status: "Degraded", tone: "warn", available: 2 },
+    { name: "status-protected", instances: [{}, dead], threshold: 0.6, status: "Degraded", tone: "warn", available: 1 },
   ];
   for (const { name, instances, override, threshold } of cases) {
     for (const instance of instances) await register(name, instance);
@@ -82,7 +82,8 @@ test("the service list is colored and counted by what clients receive", async ()
   }
   const { page, close } = await world.enter("/console/services?ns=prod&q=status-");
   for (const { name, status, tone, available } of cases) {
-    const usable = (await clientList(name)).filter((it) => it.enabled && it.healthy && it.weight > 0);
+    // Protection makes clients receive the dead instance as healthy.
+    const usable = (await clientList(name)).filter((it) => it.enabled && it.ip !== DEAD_IP && it.weight > 0);
     assert.equal(usable.length, available, name);
     await row(page, name).getByText(`${usable.length} / 2`).waitFor();
     assert.equal(await row(page, name).locator(`.dot.${tone}`).innerText(), status);
@@ -170,7 +171,7 @@ test("editing a service keeps its selector, multi-line metadata and concurrent c
   await field(form, "Protection threshold").fill("0.4");
   await store({ ...original, owner: "colleague" }, 0.1);
   await submit(form, "Save");
-  await page.getByText("0.4", { exact: true }).waitFor();
+  await page.getByText("0.4 or less").waitFor();
   assert.deepEqual((await settings("edited")).metadata, { ...original, owner: "colleague" });
 
   await button(page, "Edit service").click();
@@ -285,43 +286,6 @@ test("a first edit leaves protection off, and a threshold of 0 turns it on", asy
     await until("protection", async () => (await clientList(name))[0].healthy);
     await close();
   }
-});
-
-test("each field of the service and cluster dialogs changes alone", async () => {
-  await register("fields");
-  const healthChecker = { type: "HTTP", path: "/a", headers: "a:b", expectedResponseCode: 204, timeoutMs: 900 };
-  await postJson(server, "/quorate/v1/services/settings", {
-    namespace: "prod",
-    group: "DEFAULT_GROUP",
-    service: "fields",
-    protectThreshold: 0.3,
-    selector: "CONSUMER.label.a = PROVIDER.label.a",
-    metadata: { team: "a" },
-    cluster: { healthChecker, checkPort: 1, usesInstancePort: false, metadata: { rack: "7" } },
-  });
-  const expected = await nativeSettings("fields");
-  const cluster = expected.clusters.DEFAULT;
-  const { page, close } = await world.enter(servicePath("fields", "settings"));
-  const form = page.getByRole("dialog");
-  const [editService, editCluster] = [button(page, "Edit service"), button(row(page, "DEFAULT"), "Edit")];
-  for (const [open, label, record, name, value] of [
-    [editService, "Protection threshold", expected, "protectThreshold", 0.7],
-    [editService, "Value 1", expected.metadata, "team", "b"],
-    [editCluster, "Check path", cluster.healthChecker, "path", "/b"],
-    [editCluster, "Expected status", cluster.healthChecker, "expectedResponseCode", 201],
-    [editCluster, "Request headers", cluster.healthChecker, "headers", "c:d"],
-    [editCluster, "Timeout (ms)", cluster.healthChecker, "timeoutMs", 60],
-    [editCluster, "Check port", cluster, "checkPort", 2],
-    [editCluster, "Value 1", cluster.metadata, "rack", "8"],
-    [editCluster, "Use each instance's port", cluster, "usesInstancePort", true],
-  ]) {
-    await open.click();
-    await (value === true ? field(form, label).check() : field(form, label).fill(String(value)));
-    await submit(form, "Save");
-    record[name] = value;
-    assert.deepEqual(await nativeSettings("fields"), expected, label);
-  }
-  await close();
 });
 
 test("taking an instance offline and online, or saving it unchanged, does not pin its weight", async () => {

@@ -50,14 +50,15 @@ export async function deleteService(key: ServiceKey): Promise<void> {
   await requestData("DELETE", SERVICE, { params: keyParams(key) });
 }
 
-/** The edited settings of a cluster. Absent or `undefined` fields are unchanged. */
-export interface ClusterPatch {
+/** The edited health check of a cluster. Absent fields are unchanged. */
+export interface CheckPatch {
   /** `null` restores a field's default. */
   healthChecker: { [Field in keyof Schemas["HealthChecker"]]?: Schemas["HealthChecker"][Field] | null };
-  checkPort: number | undefined;
-  usesInstancePort: boolean | undefined;
-  metadata: KeyValuePatch;
+  checkPort?: number;
+  usesInstancePort?: boolean;
 }
+
+type ClusterPatch = CheckPatch & { metadata?: KeyValuePatch };
 
 export async function updateCluster(key: ServiceKey, name: string, patch: ClusterPatch): Promise<void> {
   await requestJson("POST", SETTINGS, { json: { ...nativeKey(key), cluster: { name, ...patch } } });
@@ -69,6 +70,17 @@ const instanceParams = (key: ServiceKey, { ip, port, cluster }: InstanceAddress)
   port,
   clusterName: cluster,
 });
+
+/** Registers an instance, or replaces the one at the same address. */
+export async function registerPersistentInstance(
+  key: ServiceKey,
+  instance: InstanceAddress,
+  weight: number,
+  metadata: Record<string, string>,
+): Promise<void> {
+  const params = { ...instanceParams(key, instance), ephemeral: false, weight, metadata: JSON.stringify(metadata) };
+  await requestData("POST", `${ADMIN}/instance`, { params });
+}
 
 export async function deregisterPersistentInstance(key: ServiceKey, instance: InstanceAddress): Promise<void> {
   await requestData("DELETE", `${ADMIN}/instance`, { params: { ...instanceParams(key, instance), ephemeral: false } });

@@ -73,7 +73,9 @@ export async function listInstances(
 }
 
 /** Operator overrides, which take precedence over later registrations. Absent fields are unchanged. */
-export type InstanceOverride = Sent<Pick<Schemas["InstanceChange"], "weight" | "isEnabled" | "metadata">>;
+export type InstanceOverride = Sent<
+  Pick<Schemas["InstanceChange"], "weight" | "isEnabled" | "metadata" | "clearOverrides">
+>;
 
 /** Applies the override to all the instances atomically. */
 export async function updateInstances(

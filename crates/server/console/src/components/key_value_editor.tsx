@@ -22,11 +22,17 @@ interface KeyValueEditorProps {
   label: string;
   rows: KeyValueRow[];
   hint?: string;
+  error?: string | undefined;
+  /** The stored keys that cannot be renamed or removed. */
+  fixedKeys?: readonly string[];
   onChange: (rows: KeyValueRow[]) => void;
 }
 
-export function KeyValueEditor({ label, rows, hint, onChange }: KeyValueEditorProps): JSX.Element {
+export function KeyValueEditor(props: KeyValueEditorProps): JSX.Element {
+  const { label, rows, hint, fixedKeys = [], onChange } = props;
   const invalid = findInvalidRow(rows);
+  const error = invalid >= 0 ? t("invalidEntry", { n: invalid + 1 }) : props.error;
+  const isFixed = ({ storedKey }: KeyValueRow) => storedKey !== undefined && fixedKeys.includes(storedKey);
   const renderRow = (row: KeyValueRow, index: number) => (
     <div key={index} class="key-value-row">
       <input
@@ -34,6 +40,7 @@ export function KeyValueEditor({ label, rows, hint, onChange }: KeyValueEditorPr
         aria-invalid={index === invalid}
         placeholder={t("entryKey")}
         spellcheck={false}
+        readOnly={isFixed(row)}
         value={row.key}
         onInput={(event) => onChange(rows.with(index, { ...row, key: event.currentTarget.value.trim() }))}
       />
@@ -49,6 +56,7 @@ export function KeyValueEditor({ label, rows, hint, onChange }: KeyValueEditorPr
         type="button"
         class="quiet square"
         aria-label={t("removeEntry", { n: index + 1 })}
+        disabled={isFixed(row)}
         onClick={() => onChange(rows.toSpliced(index, 1))}
       >
         <Icon name="close" />
@@ -59,7 +67,7 @@ export function KeyValueEditor({ label, rows, hint, onChange }: KeyValueEditorPr
     <fieldset class="field key-value-editor">
       <legend>{label}</legend>
       {rows.map(renderRow)}
-      {invalid >= 0 && <small class="error">{t("invalidEntry", { n: invalid + 1 })}</small>}
+      {error !== undefined && <small class="error">{error}</small>}
       <button type="button" class="button small" onClick={() => onChange([...rows, { key: "", value: "" }])}>
         <Icon name="plus" />
         {t("addEntry")}

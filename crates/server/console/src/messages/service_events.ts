@@ -24,6 +24,7 @@ export const SERVICE_EVENTS = {
   serviceEvent_dropped: ["Events dropped", "事件被丢弃"],
   serviceEventSubscribers: ["Subscribers: {n}", "{n} 个订阅者"],
   serviceEventDropped: ["Changes over the rate limit: {n}", "{n} 次变更超出速率限制"],
+  serviceEventWeight: ["Weight changed from {from} to {to}", "权重从 {from} 改为 {to}"],
   serviceEventRevision: ["Revision {revision}", "版本号 {revision}"],
   serviceEventConfigDeleted: ["Configuration deleted", "配置已删除"],
   serviceEventAmbiguous: ["Possibly received by another process at this address", "接收方可能是同一地址上的其他进程"],

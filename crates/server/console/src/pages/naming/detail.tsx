@@ -21,6 +21,7 @@ import { addressFilter } from "../../search_text.ts";
 import { ClosestMatch } from "../clients/closest_match.tsx";
 import { DownAlert, Events, PastEvents } from "./events.tsx";
 import { Instances } from "./instances.tsx";
+import { RegisterInstanceDialog } from "./register_instance.tsx";
 import { DeleteServiceDialog, EditServiceDialog } from "./service_dialogs.tsx";
 import { Settings } from "./settings.tsx";
 import { ProtectionAlert, serviceStatus } from "./status.tsx";
@@ -37,7 +38,7 @@ function Summary({ serviceKey, service }: { serviceKey: ServiceKey; service: Ser
       { label: t("instanceType"), value: t(service.isEphemeral ? "ephemeral" : "persistent") },
       {
         label: t("availableInstances"),
-        value: `${formatNumber(service.available)} / ${formatNumber(service.instances)}`,
+        value: `${formatNumber(service.serving)} / ${formatNumber(service.instances)}`,
       },
     );
   }
@@ -50,7 +51,7 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
   const filter = { address: addressFilter(), metadata: queryParam("metadata") };
   const instances = useQuery((signal) => listInstances(serviceKey, filter, signal), [filter.address, filter.metadata]);
   const settings = useQuery((signal) => getServiceSettings(serviceKey, signal), []);
-  const [dialog, setDialog] = useState<"edit" | "delete" | undefined>(undefined);
+  const [dialog, setDialog] = useState<"register" | "edit" | "delete" | undefined>(undefined);
   // Keep the header stable while a changed filter loads.
   const lastService = useRef<ServiceRow | undefined>(undefined);
   const service = (lastService.current = instances.data?.service ?? lastService.current);
@@ -95,6 +96,10 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
       actions={
         mayWrite && (
           <>
+            {/* A persistent instance would keep the applications of an ephemeral service from registering. */}
+            {!service.isEphemeral && (
+              <WriteButton label={t("registerInstance")} icon="plus" onClick={() => setDialog("register")} />
+            )}
             {hasSettings && <WriteButton label={t("editService")} icon="edit" onClick={() => setDialog("edit")} />}
             <WriteButton
               label={t("deleteService")}
@@ -117,6 +122,13 @@ export function ServicePage({ serviceKey }: { serviceKey: ServiceKey }): JSX.Ele
       {tab === "settings" && hasSettings && (
         <LoadState query={settings}>
           {(data) => <Settings serviceKey={serviceKey} settings={data} mayWrite={mayWrite} onChange={refetch} />}
+        </LoadState>
+      )}
+      {dialog === "register" && (
+        <LoadState query={settings}>
+          {(data) => (
+            <RegisterInstanceDialog serviceKey={serviceKey} settings={data} onChange={refetch} onClose={close} />
+          )}
         </LoadState>
       )}
       {dialog === "edit" && (

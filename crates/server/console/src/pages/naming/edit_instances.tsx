@@ -10,8 +10,12 @@ import { Field } from "../../components/field.tsx";
 import { KeyValueEditor } from "../../components/key_value_editor.tsx";
 import { t } from "../../i18n.ts";
 import { createPatch, findInvalidRow, fromRows, toRows } from "../../key_values.ts";
+import { useFieldErrors } from "./field_errors.ts";
+import { registeredValues } from "./overrides.ts";
 
 const MAX_WEIGHT = 10_000;
+
+export const isWeight = (text: string): boolean => text.trim() !== "" && Number(text) >= 0 && Number(text) <= MAX_WEIGHT;
 
 /** Returns the metadata entries that all the instances share. */
 function commonMetadata([first, ...others]: Instance[]): Record<string, string> {
@@ -35,19 +39,23 @@ export function EditInstancesDialog({ instances, title, facts, onSave, onClose }
   const [weightText, setWeightText] = useState(originalWeight);
   const [metadata, setMetadata] = useState(() => toRows(originalMetadata));
   const weight = weightText.trim();
-  const isWeightValid = weight === "" ? doWeightsDiffer : Number(weight) >= 0 && Number(weight) <= MAX_WEIGHT;
-  const save = () =>
-    onSave({
-      weight: weight === originalWeight ? undefined : Number(weight),
-      metadata: createPatch(originalMetadata, fromRows(metadata)),
-    });
+  const isWeightValid = weight === originalWeight || isWeight(weight);
+  const { errors, attempt } = useFieldErrors(metadata);
+  const registered = instances.map((it) => registeredValues(it).metadata);
+  const save = () => {
+    const patch = createPatch(originalMetadata, fromRows(metadata));
+    // Entering the registered value ends the override of that key.
+    for (const [key, value] of Object.entries(patch)) if (registered.every((it) => it[key] === value)) patch[key] = null;
+    return onSave({ weight: weight === originalWeight ? undefined : Number(weight), metadata: patch });
+  };
   return (
     <FormDialog
       title={title}
       action={t("save")}
       facts={facts}
       isReady={isWeightValid && findInvalidRow(metadata) < 0}
-      onDone={save}
+      confirm={() => attempt(save)}
+      onDone={async () => undefined}
       onClose={onClose}
     >
       <Field
@@ -58,7 +66,14 @@ export function EditInstancesDialog({ instances, title, facts, onSave, onClose }
         hint={t(doWeightsDiffer ? "weightsDiffer" : "weightHint")}
         isFirst
       />
-      <KeyValueEditor label={t("metadata")} rows={metadata} hint={t("instanceMetadataHint")} onChange={setMetadata} />
+      <KeyValueEditor
+        label={t("metadata")}
+        rows={metadata}
+        fixedKeys={registered.flatMap((it) => Object.keys(it))}
+        hint={t("instanceMetadataHint")}
+        error={errors.metadata}
+        onChange={setMetadata}
+      />
     </FormDialog>
   );
 }

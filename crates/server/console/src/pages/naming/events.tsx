@@ -49,7 +49,7 @@ export function DownAlert({ service: { instances, outage } }: { service: Service
 }
 
 function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
-  const { timeMs, type, ip = "", port, cause, check, config, revision, subscribers, count } = event;
+  const { timeMs, type, ip = "", port, cause, check, config, revision, subscribers, count, weight, previousWeight } = event;
   const host = ip.includes(":") && !ip.startsWith("[") ? `[${ip}]` : ip;
   return (
     <tr>
@@ -67,6 +67,9 @@ function EventRow({ event }: { event: ServiceEvent }): JSX.Element {
       <td>
         {cause && causeText(event.isReplaced ? "replaced" : cause)}
         {event.user && ` · ${displayName(event.user)}`}
+        {weight !== undefined && (
+          <small class="cell-note">{t("serviceEventWeight", { from: String(previousWeight), to: String(weight) })}</small>
+        )}
         {check && <Cause cause={check} />}
         {subscribers !== undefined && t("serviceEventSubscribers", { n: subscribers })}
         {count !== undefined && t("serviceEventDropped", { n: count })}

@@ -21,6 +21,7 @@ import { t } from "../../i18n.ts";
 import { EditInstancesDialog } from "./edit_instances.tsx";
 import { serviceFacts } from "./service_dialogs.tsx";
 import { instanceAddress, instanceId } from "./instance_address.ts";
+import { describeOverrides, registeredValues } from "./overrides.ts";
 
 /** Maximum number of addresses that a dialog lists. */
 const MAX_LISTED = 10;
@@ -50,11 +51,13 @@ async function areLastServing(serviceKey: ServiceKey, instances: Instance[]): Pr
 
 type Confirmation =
   | { kind: "stopTraffic"; instances: Instance[]; override: InstanceOverride }
+  | { kind: "clear"; instances: Instance[]; isLast: boolean }
   | { kind: "deregister"; instance: Instance; isLast: boolean };
 
 interface InstanceActions {
   setOnline: (event: MouseEvent, instances: Instance[], isOnline: boolean) => void;
   edit: (instances: Instance[]) => void;
+  clearOverrides: (event: MouseEvent, instances: Instance[]) => void;
   deregister: (event: MouseEvent, instance: Instance) => void;
   markHealthy: (event: MouseEvent, instance: Instance) => void;
   /** The open dialogs, which the caller must render. */
@@ -110,6 +113,27 @@ export function useInstanceActions(serviceKey: ServiceKey, query: Query<Instance
           {outageWarning}
         </ConfirmDialog>
       )}
+      {confirmation?.kind === "clear" && (
+        <ConfirmDialog
+          title={t("clearOverridesTitle", describe(confirmation.instances))}
+          action={t("clearOverrides")}
+          facts={serviceFacts(serviceKey)}
+          isDangerous={confirmation.isLast}
+          onDone={async () => {
+            await updateInstances(serviceKey, confirmation.instances, { clearOverrides: true });
+            finish(t("overridesCleared", describe(confirmation.instances)));
+          }}
+          onClose={close}
+        >
+          {confirmation.isLast && outageWarning}
+          <p>{t("clearOverridesDetail")}</p>
+          {confirmation.instances.map((it) => (
+            <p key={instanceId(it)}>
+              <span class="mono">{instanceAddress(it)}</span> {describeOverrides(it)}
+            </p>
+          ))}
+        </ConfirmDialog>
+      )}
       {confirmation?.kind === "deregister" && (
         <ConfirmDialog
           title={t("deregisterTitle", describe([confirmation.instance]))}
@@ -131,6 +155,11 @@ export function useInstanceActions(serviceKey: ServiceKey, query: Query<Instance
   return {
     setOnline: (event, instances, isEnabled) => act(event, () => applyOrConfirm(instances, { isEnabled })),
     edit: setEditing,
+    clearOverrides: (event, instances) =>
+      act(event, async () => {
+        const willServe = instances.some((it) => isServing({ ...it, ...registeredValues(it) }));
+        confirm({ kind: "clear", instances, isLast: !willServe && (await areLastServing(serviceKey, instances)) });
+      }),
     deregister: (event, instance) =>
       act(event, async () =>
         confirm({ kind: "deregister", instance, isLast: await areLastServing(serviceKey, [instance]) }),

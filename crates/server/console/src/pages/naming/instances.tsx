@@ -18,16 +18,18 @@ import { queryParam, updateQuery } from "../../router.ts";
 import { addressFilter } from "../../search_text.ts";
 import { useInstanceActions } from "./instance_actions.tsx";
 import { instanceAddress, instanceId } from "./instance_address.ts";
+import { hasOverrides } from "./overrides.ts";
 import { InstanceStatus } from "./status.tsx";
 
 const COLUMNS = ["address", "state", "weight", "instanceCluster", "metadata"] as const;
 
 export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query: Query<InstanceList> }): JSX.Element {
   const [selectedIds, setSelectedIds] = useState<ReadonlySet<string>>(new Set());
-  const { setOnline, edit, deregister, markHealthy, dialogs } = useInstanceActions(serviceKey, query);
+  const { setOnline, edit, clearOverrides, deregister, markHealthy, dialogs } = useInstanceActions(serviceKey, query);
   const mayWrite = query.data?.service.mayWrite !== false;
   // Bulk actions never apply to instances that the filter hides.
   const selected = query.data?.items.filter((it) => selectedIds.has(instanceId(it))) ?? [];
+  const overridden = selected.filter(hasOverrides);
   const toggle = (id: string) => {
     const next = new Set(selectedIds);
     if (!next.delete(id)) next.add(id);
@@ -39,6 +41,11 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
       onSelect: (event: MouseEvent) => setOnline(event, [it], !it.isEnabled),
     },
     { label: t("edit"), onSelect: () => edit([it]) },
+    {
+      label: t("clearOverrides"),
+      isHidden: !hasOverrides(it),
+      onSelect: (event: MouseEvent) => clearOverrides(event, [it]),
+    },
     {
       label: t("markHealthy"),
       isHidden: it.unhealthy?.reason !== "set_manually",
@@ -82,7 +89,8 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
     if (items.length === 0) {
       const clear =
         service.instances !== 0 ? () => updateQuery({ address: "", searched: "", metadata: "" }) : undefined;
-      return <NoRows icon="service" title={t("noInstances")} text={t("noInstancesHint")} onClear={clear} />;
+      const hint = t(service.isEphemeral ? "noInstancesHint" : "noPersistentInstancesHint");
+      return <NoRows icon="service" title={t("noInstances")} text={hint} onClear={clear} />;
     }
     const hasAll = selected.length === items.length;
     const toggleAll = () => setSelectedIds(new Set(hasAll ? [] : items.map(instanceId)));
@@ -131,6 +139,9 @@ export function Instances({ serviceKey, query }: { serviceKey: ServiceKey; query
             <WriteButton label={t("bringOnline")} onClick={(event) => setOnline(event, selected, true)} />
             <WriteButton label={t("takeOffline")} onClick={(event) => setOnline(event, selected, false)} />
             <WriteButton label={t("edit")} onClick={() => edit(selected)} />
+            {overridden.length > 0 && (
+              <WriteButton label={t("clearOverrides")} onClick={(event) => clearOverrides(event, overridden)} />
+            )}
           </div>
         )}
       </div>

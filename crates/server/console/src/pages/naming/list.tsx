@@ -43,7 +43,7 @@ function cells(row: ServiceRow, onDelete: (key: ServiceKey) => void): JSX.Elemen
       <ServiceStatusLabel service={row} /> <span class="muted problems">{describeProblems(row)}</span>
     </span>,
     <span key="available">
-      {formatNumber(row.available)} / {formatNumber(row.instances)}
+      {formatNumber(row.serving)} / {formatNumber(row.instances)}
     </span>,
     <span key="type" class="muted">
       {t(row.isEphemeral ? "ephemeral" : "persistent")}

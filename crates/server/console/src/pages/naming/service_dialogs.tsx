@@ -14,6 +14,8 @@ import { showToast } from "../../components/toast.tsx";
 import { t } from "../../i18n.ts";
 import { createPatch, findInvalidRow, fromRows, type KeyValueRow, toRows } from "../../key_values.ts";
 import { DEFAULT_GROUP, href, navigate } from "../../router.ts";
+import { FieldError, useFieldErrors } from "./field_errors.ts";
+import { describeThreshold } from "./status.tsx";
 
 /** Nacos's error code `SERVICE_ALREADY_EXIST`. */
 const SERVICE_EXISTS = 21007;
@@ -25,17 +27,25 @@ export const serviceFacts = ({ namespace, group, name }: ServiceKey): Fact[] => 
   { label: t("service"), value: name, isCode: true },
 ];
 
+/** The server stores a 32-bit number. */
 const isValidThreshold = (text: string): boolean =>
-  text.trim() !== "" && Number.isFinite(Number(text)) && Number(text) <= 1;
+  text.trim() !== "" && Number.isFinite(Math.fround(Number(text))) && Number(text) <= 1;
 
-function ThresholdField({ value, onInput }: { value: string; onInput: (value: string) => void }): JSX.Element {
+interface ThresholdFieldProps {
+  value: string;
+  isValid: boolean;
+  onInput: (value: string) => void;
+}
+
+function ThresholdField({ value, isValid, onInput }: ThresholdFieldProps): JSX.Element {
+  const threshold = Number(value);
   return (
     <Field
       label={t("protectionThreshold")}
       value={value}
       onInput={onInput}
-      hint={t("protectionThresholdHint")}
-      error={isValidThreshold(value) ? undefined : t("invalidThreshold")}
+      hint={threshold < 0 ? t("protectionOffHint") : `${describeThreshold(threshold)} ${t("protectionTurnOff")}`}
+      error={isValid ? undefined : t("invalidThreshold")}
     />
   );
 }
@@ -48,34 +58,39 @@ export function CreateServiceDialog({ namespace, onClose }: { namespace: string;
   const [metadata, setMetadata] = useState<KeyValueRow[]>([]);
   const key = { namespace, group: group.trim(), name: name.trim() };
   const isNameInvalid = INVALID_NAME.test(key.name);
+  const { errors, attempt } = useFieldErrors(key, metadata);
   const create = async () => {
+    if (key.name === "") throw new FieldError("name", t("invalidServiceName"));
+    if (key.group === "") throw new FieldError("group", t("invalidServiceGroup"));
     const settings = { isEphemeral, protectThreshold: Number(threshold), metadata: fromRows(metadata) };
     await createService(key, settings).catch((error: unknown) => {
-      throw error instanceof ApiError && error.code === SERVICE_EXISTS ? new Error(t("serviceExists", key)) : error;
+      const exists = error instanceof ApiError && error.code === SERVICE_EXISTS;
+      throw exists ? new FieldError("name", t("serviceExists", key)) : error;
     });
+  };
+  const finish = async () => {
     navigate(href("service", { ns: namespace, group: key.group, name: key.name }));
     showToast(t("serviceCreated", key));
   };
-  const isKeyValid = key.name !== "" && key.group !== "" && !isNameInvalid;
   return (
     <FormDialog
       title={t("createService")}
       action={t("create")}
       facts={[namespaceFact(namespace)]}
-      isReady={isKeyValid && isValidThreshold(threshold) && findInvalidRow(metadata) < 0}
-      onDone={create}
+      isReady={!isNameInvalid && isValidThreshold(threshold) && findInvalidRow(metadata) < 0}
+      confirm={() => attempt(create)}
+      onDone={finish}
       onClose={onClose}
     >
       <Field
         label={t("serviceName")}
         value={name}
         onInput={setName}
-        error={isNameInvalid ? t("invalidServiceName") : undefined}
-        isRequired
+        error={isNameInvalid ? t("invalidServiceName") : errors.name}
         isFirst
       />
       <div class="field-row">
-        <Field label={t("group")} value={group} onInput={setGroup} isRequired />
+        <Field label={t("group")} value={group} onInput={setGroup} error={errors.group} />
         <SelectField
           label={t("instanceType")}
           value={isEphemeral ? "ephemeral" : "persistent"}
@@ -84,8 +99,8 @@ export function CreateServiceDialog({ namespace, onClose }: { namespace: string;
           onChange={(type) => setEphemeral(type === "ephemeral")}
         />
       </div>
-      <ThresholdField value={threshold} onInput={setThreshold} />
-      <KeyValueEditor label={t("metadata")} rows={metadata} onChange={setMetadata} />
+      <ThresholdField value={threshold} isValid={isValidThreshold(threshold)} onInput={setThreshold} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} error={errors.metadata} onChange={setMetadata} />
     </FormDialog>
   );
 }
@@ -102,11 +117,15 @@ export function EditServiceDialog(props: ServiceDialogProps & { settings: Servic
   const [original] = useState(props.settings);
   const [threshold, setThreshold] = useState(String(original.protectThreshold));
   const [metadata, setMetadata] = useState(() => toRows(original.metadata));
-  const save = async () => {
-    await updateService(serviceKey, {
-      protectThreshold: Number(threshold) === original.protectThreshold ? undefined : Number(threshold),
+  const { errors, attempt } = useFieldErrors(metadata);
+  const isThresholdEdited = threshold !== String(original.protectThreshold);
+  const isValid = !isThresholdEdited || isValidThreshold(threshold);
+  const save = () =>
+    updateService(serviceKey, {
+      protectThreshold: isThresholdEdited ? Number(threshold) : undefined,
       metadata: createPatch(original.metadata, fromRows(metadata)),
     });
+  const finish = async () => {
     showToast(t("serviceSaved", { name: serviceKey.name }));
     onDone();
   };
@@ -115,12 +134,13 @@ export function EditServiceDialog(props: ServiceDialogProps & { settings: Servic
       title={t("editServiceTitle", { name: serviceKey.name })}
       action={t("save")}
       facts={serviceFacts(serviceKey)}
-      isReady={isValidThreshold(threshold) && findInvalidRow(metadata) < 0}
-      onDone={save}
+      isReady={isValid && findInvalidRow(metadata) < 0}
+      confirm={() => attempt(save)}
+      onDone={finish}
       onClose={onClose}
     >
-      <ThresholdField value={threshold} onInput={setThreshold} />
-      <KeyValueEditor label={t("metadata")} rows={metadata} onChange={setMetadata} />
+      <ThresholdField value={threshold} isValid={isValid} onInput={setThreshold} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} error={errors.metadata} onChange={setMetadata} />
     </FormDialog>
   );
 }

@@ -13,6 +13,7 @@ import { EmptyState } from "../../components/states.tsx";
 import { writeAction } from "../../components/write_controls.tsx";
 import { t } from "../../i18n.ts";
 import { EditClusterDialog } from "./edit_cluster.tsx";
+import { describeThreshold } from "./status.tsx";
 
 interface SettingsProps {
   serviceKey: ServiceKey;
@@ -36,7 +37,7 @@ export function Settings({ serviceKey, settings, mayWrite, onChange }: SettingsP
   const [editing, setEditing] = useState<{ name: string; cluster: ClusterSettings } | undefined>(undefined);
   const clusters = Object.entries(settings.clusters);
   const facts = [
-    { label: t("protectionThreshold"), value: protectThreshold < 0 ? t("protectionOff") : protectThreshold },
+    { label: t("protectionThreshold"), value: describeThreshold(protectThreshold) },
     {
       label: t("metadata"),
       value: Object.keys(metadata).length > 0 ? <KeyValueTags entries={metadata} /> : t("notSet"),

@@ -7,6 +7,7 @@ import { Alert } from "../../components/alert.tsx";
 import { Badge, Status, type Tone } from "../../components/badge.tsx";
 import { formatDateTime, t, translateCode } from "../../i18n.ts";
 import { causeText } from "../../instance_causes.ts";
+import { describeOverrides, hasOverrides } from "./overrides.ts";
 
 export const STATUS_TONES = { ok: "good", degraded: "warn", down: "bad", empty: "neutral" } as const;
 
@@ -30,6 +31,12 @@ export function describeProblems({ instances, healthy, disabled, isProtected, st
     (status === "down" || status === "degraded") && healthy === instances && disabled === 0 && t("zeroWeight"),
   ];
   return problems.filter((it) => it !== false).join(" · ");
+}
+
+/** States whether a threshold turns protection on, and when it then applies. */
+export function describeThreshold(threshold: number): string {
+  if (threshold < 0) return t("protectionOff");
+  return threshold === 0 ? t("protectionOnAtZero") : t("protectionOn", { threshold: String(threshold) });
 }
 
 /** Warns while the protection threshold sends traffic to unhealthy instances of the service or of one cluster. */
@@ -67,8 +74,10 @@ export function InstanceStatus({ instance }: { instance: Instance }): JSX.Elemen
         {isProtected && <Badge tone="warn">{t("instanceProtected")}</Badge>}
         {!isEnabled && <Badge tone="warn">{t("instanceOffline")}</Badge>}
         {isEnabled && weight === 0 && <Badge tone="warn">{t("instanceNoTraffic")}</Badge>}
+        {hasOverrides(instance) && <Badge>{t("instanceOverridden")}</Badge>}
       </span>
       {unhealthy && <Cause cause={unhealthy} />}
+      {hasOverrides(instance) && <small class="cell-note">{describeOverrides(instance)}</small>}
     </>
   );
 }

@@ -97,7 +97,7 @@ export function UnhealthyServices(): JSX.Element {
             <EmptyState icon="success" text={t("overviewNoUnhealthy")} />
           ) : (
             <ul class="summary-list">
-              {services.map(({ namespace, group, name, status, available, instances, healthy, isProtected }) => (
+              {services.map(({ namespace, group, name, status, serving, instances, healthy, isProtected }) => (
                 <Item
                   key={JSON.stringify([namespace, group, name])}
                   name={name}
@@ -105,7 +105,7 @@ export function UnhealthyServices(): JSX.Element {
                   namespace={namespace}
                   detail={group}
                 >
-                  <span class="muted nowrap">{t("overviewAvailable", { available, instances })}</span>
+                  <span class="muted nowrap">{t("overviewAvailable", { available: serving, instances })}</span>
                   {isProtected && healthy < instances && <Badge tone="warn">{t("protectionActive")}</Badge>}
                   <Badge tone={status === "down" ? "bad" : "warn"}>
                     {t(status === "down" ? "overviewDown" : "overviewDegraded")}

@@ -94,6 +94,7 @@ export async function start(size = 1, flags = [], sharedFlags = [], parent = tmp
     address,
     grpc: first.grpc,
     addresses: nodes.map((it) => it.address),
+    grpcAddresses: nodes.map((it) => it.grpc),
     /** Runs a CLI command as the administrator, and returns its output. */
     async run(group, ...args) {
       const env = { ...process.env, QUORATE_TOKEN: await logIn() };

@@ -209,7 +209,6 @@ export const POLICIES = {
   policyField_utcOffset: ["Enter an offset such as +08:00.", "请输入 +08:00 这样的偏移。"],
   policyField_notBefore: ["Enter a time within a year, outside any freeze.", "请输入一年以内且不在封网期间的时间。"],
   policyUnknownField: ["Unknown field.", "未知字段。"],
-  correctMarkedField: ["Correct the marked field.", "请更正标出的字段。"],
   strategyEndpointUnusable: [
     "A gate of the strategy names an endpoint that this namespace does not have. Check the Integrations page.",
     "分批方案的门禁使用了此命名空间没有的端点，请检查“集成”页面。",

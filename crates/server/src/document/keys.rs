@@ -110,6 +110,7 @@ pub(crate) struct KeyedText {
     pub(crate) values: BTreeMap<ProfileKey, KeyedValue>,
     /// Whether the text has other definitions too.
     pub(super) has_overridden: bool,
+    pub(super) has_aliases: bool,
     ignores_profiles: bool,
 }
 
@@ -167,6 +168,7 @@ impl KeyedText {
             documents,
             profiles,
             has_overridden: flat.values.len() > values.values().map(|it| it.parts.len()).sum(),
+            has_aliases: flat.tree.nodes.iter().any(|(it, _)| matches!(it, SourceNode::Alias(_))),
             values,
             ignores_profiles: false,
         })

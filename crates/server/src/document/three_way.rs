@@ -61,7 +61,7 @@ pub(crate) struct MergedByKey {
 /// The text from which each key of the result takes its value.
 type ValueSources<'a> = BTreeMap<&'a ProfileKey, &'a KeyedText>;
 
-/// The mappings of a text, by profile and path.
+/// The mappings of a text, by profile and path. A profile's document has the empty path.
 type MappingPaths<'a> = BTreeSet<(&'a str, &'a str)>;
 
 struct ParsedEdits {
@@ -104,9 +104,9 @@ impl ParsedEdits {
             (scalars <= MAX_SCALARS).then_some(parsed)
         };
         Some(Self {
-            base: parse(texts.base)?,
-            mine: parse(texts.mine)?,
-            theirs: parse(texts.theirs)?,
+            base: parse(texts.base).filter(is_literal)?,
+            mine: parse(texts.mine).filter(is_literal)?,
+            theirs: parse(texts.theirs).filter(is_literal)?,
             by_line: parse(texts.by_line),
         })
     }
@@ -212,7 +212,7 @@ impl ParsedEdits {
     fn correct(&self, start: &KeyedText, sources: &ValueSources<'_>) -> Option<KeyedText> {
         let empty = KeyedText::parse(start.format, start.format.empty()).ok()?;
         // A key that both edits added can be in the merged lines twice. It is written again below.
-        let has_duplicates = self.adds_duplicates(start);
+        let has_duplicates = has_duplicate_key(start);
         let is_repeated = |key: &ProfileKey| {
             has_duplicates
                 && !self.base.values.contains_key(key)
@@ -234,13 +234,7 @@ impl ParsedEdits {
         }
         let is_exact = keys_of(&result).all(|key| sources.contains_key(key))
             && sources.iter().all(|(key, it)| it.values.get(*key) == result.values.get(*key));
-        (is_exact && !self.adds_duplicates(&result)).then_some(result)
-    }
-
-    fn adds_duplicates(&self, merged: &KeyedText) -> bool {
-        let [base, mine, theirs, merged] = [&self.base, &self.mine, &self.theirs, merged]
-            .map(|it| it.pitfalls.get(&Pitfall::DuplicateKey).copied().unwrap_or(0));
-        merged > mine.max(theirs) && merged + base > mine + theirs
+        (is_exact && !has_duplicate_key(&result)).then_some(result)
     }
 
     fn lost_comments(&self, merged: &KeyedText) -> Vec<String> {
@@ -248,6 +242,16 @@ impl ParsedEdits {
         let edited: BTreeSet<&str> = comments(&self.mine).chain(comments(&self.theirs)).collect();
         edited.difference(&known).copied().map(str::to_owned).collect()
     }
+}
+
+fn has_duplicate_key(text: &KeyedText) -> bool {
+    text.pitfalls.get(&Pitfall::DuplicateKey).is_some_and(|count| *count > 0)
+}
+
+/// Returns whether each value is written once, at its key. Otherwise the values do not tell what an
+/// edit intended: an edit of an overridden definition changes none, and one of an anchor several.
+fn is_literal(text: &KeyedText) -> bool {
+    !text.has_overridden && !text.has_aliases && !has_duplicate_key(text)
 }
 
 /// Iterates over the keys, except those that activate a document. The other keys have their effect.
@@ -279,6 +283,9 @@ fn count_lines(value: &KeyedValue) -> BTreeMap<&str, usize> {
 fn mappings(text: &KeyedText) -> MappingPaths<'_> {
     let mut paths = MappingPaths::new();
     for key in text.values.keys() {
+        if !key.profile.is_empty() {
+            paths.insert((key.profile.as_str(), ""));
+        }
         paths.extend(prefixes(&key.path).skip(1).map(|it| (key.profile.as_str(), it)));
     }
     paths
@@ -287,7 +294,8 @@ fn mappings(text: &KeyedText) -> MappingPaths<'_> {
 /// Returns whether a text nests the key in one of the mappings.
 fn is_inside(text: &KeyedText, key: &ProfileKey, paths: &MappingPaths<'_>) -> bool {
     let Some(value) = text.values.get(key) else { return false };
-    value.parents(key).any(|it| paths.contains(&(it.profile.as_str(), it.path.as_str())))
+    paths.contains(&(key.profile.as_str(), ""))
+        || value.parents(key).any(|it| paths.contains(&(it.profile.as_str(), it.path.as_str())))
 }
 
 /// Removes the empty mappings to which the other edit adds a key, so that they are no longer values.
@@ -367,6 +375,29 @@ mod tests {
         let merged = run(Yaml, ["a: 1\nb:\n  c: 1\n", mine, "a: 1\n", mine], &["b.d"], &[]);
         assert_eq!(conflicts(&merged), ["b.d"]);
         assert_eq!(merged.content.unwrap(), "a: 1\n");
+    }
+
+    #[test]
+    fn key_in_a_removed_profile_conflicts() {
+        let base = "a: 1\n---\nspring.config.activate.on-profile: prod\na: 3\n";
+        let theirs = format!("{base}b: 4\n");
+        let merged = run(Yaml, [base, "a: 1\n", &theirs, "a: 1\n"], &[], &[]);
+        assert_eq!(merged.conflicts.len(), 1);
+        assert_eq!(merged.content.unwrap(), "a: 1\n");
+    }
+
+    #[test]
+    fn content_with_overridden_definitions_or_aliases_is_merged_by_line() {
+        for (format, base, has_keys) in [
+            (Yaml, "r: 1\n---\nr: 2\n", false),
+            (Yaml, "d: &d\n  r: 1\nx:\n  <<: *d\n", false),
+            (Properties, "r=1\nr=2\n", false),
+            (Yaml, "r: 1\n---\nspring.config.activate.on-profile: prod\nr: 2\n", true),
+        ] {
+            let mine = base.replace('1', "5");
+            let merged = run(format, [base, &mine, &base.replace('1', "6"), &mine], &[], &[]);
+            assert_eq!(merged.has_keys, has_keys, "{base}");
+        }
     }
 
     #[test]

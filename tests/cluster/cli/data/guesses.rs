@@ -1,8 +1,8 @@
 //! Commands that users guess either work or name the right command.
 
 use super::Cli;
-use crate::auth::fixture::AuthCluster;
-use crate::harness::quorate;
+use crate::auth::fixture::{AuthCluster, admin_command};
+use crate::harness::{Cluster, Options, quorate};
 
 #[tokio::test]
 async fn tips_name_only_related_and_harmless_commands() {
@@ -63,5 +63,21 @@ async fn guessed_commands_work() {
     Cli::check(&cli.run("config publish live/a", "1").await, 1, "live/DEFAULT_GROUP/a");
     for name in ["public/live/a", "live/b", "other/a", "live/DEFAULT_GROUP/a"] {
         assert_eq!(cli.run(&format!("config publish {name}"), "1").await.stderr, "", "{name}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_namespace_id_is_never_a_silent_success() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&cluster);
+    cli.fails("namespace rename public Other", "cannot be renamed").await;
+    for args in [&["namespace", "freeze", "", "--for", "1h"][..], &["namespace", "unfreeze", " "]] {
+        let error = admin_command(&cluster, args).await.expect_failure();
+        assert!(error.contains("is blank"), "{error}");
+    }
+    cli.ok("namespace create pay --name Payments").await;
+    for (id, is_wrong) in [("Payments", true), ("pay", false)] {
+        let stderr = cli.run(&format!("client list -n {id}"), "").await.stderr;
+        assert_eq!(stderr.contains("is a display name"), is_wrong, "{stderr}");
     }
 }

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::args::NamespaceCommand;
+use self::freeze::FreezeArgs;
+use self::unfreeze::UnfreezeArgs;
 use super::config::omissions;
 use super::context::api_command::ApiCommand;
 use super::context::{CommandContext, namespace_check};
@@ -46,6 +48,10 @@ impl ApiCommand for NamespaceCommand {
                 let result = create(ctx, &id, name, &description.unwrap_or_default()).await?;
                 Ok(ctx.format_result(&result, format!("created namespace {id}\n")))
             }
+            // As in Nacos, the server reports success, and changes nothing.
+            Self::Rename { id, .. } if id == DEFAULT_NAMESPACE => {
+                bail!("the public namespace cannot be renamed")
+            }
             Self::Rename { id, name } => {
                 let namespace = existing(ctx, &id).await?;
                 let description = namespace.description.as_deref().unwrap_or_default();
@@ -60,6 +66,12 @@ impl ApiCommand for NamespaceCommand {
                     &result,
                     format!("changed the display name of namespace {id} to {name:?}\n"),
                 ))
+            }
+            // The server would read it as `public`, but it is more likely an unset variable.
+            Self::Freeze(FreezeArgs { id, .. }) | Self::Unfreeze(UnfreezeArgs { id, .. })
+                if id.trim().is_empty() =>
+            {
+                bail!("the namespace ID is blank; for the default namespace, use public")
             }
             Self::Freeze(args) => {
                 // Check that the namespace exists, because a freeze of a misspelled one would

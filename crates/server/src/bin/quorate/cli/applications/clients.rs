@@ -21,8 +21,8 @@ use self::services::RegisteredServices;
 use super::known_clients::state_name;
 use super::reach::describe_gaps;
 use crate::cli::args::data::{LimitFlag, parameter};
-use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
+use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{or_dash, plain_text, pluralize, row, table, truncation_note};
 
@@ -109,6 +109,9 @@ async fn list(ctx: &CommandContext, args: ClientListArgs) -> Result<String> {
         let incomplete = &all.incomplete | &page.incomplete;
         all = ClientPage { clients: all.clients, silent_nodes, is_cut, incomplete, ..page };
         if all.next.is_none() || all.clients.len() >= args.limit.rows {
+            if all.clients.is_empty() {
+                ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
+            }
             return Ok(ctx.format_result(&all, format_list(&all)));
         }
     }

@@ -19,7 +19,7 @@ use crate::terminal::output::{escape_control_chars, print_error};
 )]
 pub(crate) struct UnfreezeArgs {
     /// Namespace ID
-    id: String,
+    pub(super) id: String,
     /// Also cancel the freezes that start on a later date
     #[arg(long)]
     scheduled: bool,

@@ -336,7 +336,7 @@ impl<K: UsageKey> UsageTable<K> {
         self.visit_records(is_selected, |key, record| {
             for (_, read) in record.readers.iter_mut().filter(|it| it.1.last_ms >= since_ms) {
                 visit(key, read);
-                read.services.iter().for_each(|service| record.names.add(service.name()));
+                read.add_names(&mut record.names);
             }
         });
     }

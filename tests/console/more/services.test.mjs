@@ -64,8 +64,8 @@ test("weight and metadata can be set on several instances at once", async () => 
   await dialog.waitFor({ state: "detached" });
   for (const port of world.server.ports) {
     const row = page.getByRole("row", { name: `127.0.0.1:${port}` });
-    await row.getByText("canary=yes").waitFor();
-    await row.getByText("zone=b").waitFor();
+    await row.getByText("canary=yes", { exact: true }).waitFor();
+    await row.getByText("zone=b", { exact: true }).waitFor();
     await row.getByRole("cell", { name: "7", exact: true }).waitFor();
   }
   await close();

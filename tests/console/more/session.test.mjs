@@ -155,7 +155,7 @@ test("server errors are translated by their code", async () => {
   // A code of a later release shows the server's text.
   const later = { status: 400, headers: { "Quorate-Error": "later" }, json: { error: "a new kind of failure" } };
   await page.route("**/v3/console/core/namespace", (route) => route.fulfill(later));
-  await dialog.getByRole("textbox").first().fill("other");
+  await dialog.getByRole("textbox").nth(1).fill("other");
   await dialog.locator("button[type=submit]").click();
   await dialog.getByText("a new kind of failure").waitFor();
   await close();

@@ -57,7 +57,11 @@ async fn both_teams_can_repair_and_a_restart_adds_no_reserve() {
 
     auth.cluster.kill_all();
     (0..2).for_each(|at| auth.cluster.node(at).set_flag(FLAG, "1GiB"));
-    auth.cluster.start_all();
+    // The first majority must include the voter with the low quota. The two others would find the
+    // data within their quota, and rightly forget the levels.
+    [0, 2].into_iter().for_each(|at| auth.cluster.node(at).start());
+    auth.cluster.nodes()[0].wait_ready().await;
+    auth.cluster.node(1).start();
     auth.cluster.wait_ready().await;
     let voter = format!(" at {})", auth.cluster.client(2).address());
     wait_for_alarm(&auth, &voter).await;

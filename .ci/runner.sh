@@ -120,8 +120,11 @@ list_step() {
 
 print_summary() {
   printf '\n=== test results\n'
+  # The message of a panic is repeated here, because a CI service may keep only the end of the output.
   # An ignored test is not counted, because it belongs to another step.
   awk '/^error: |\.\.\. FAILED$/ { print }
+    /^thread .* panicked at / { lines = 3 }
+    lines-- > 0 { print substr($0, 1, 500) }
     /^test result:/ && $4 + $6 { print; passed += $4; failed += $6 }
     END { if (passed + failed) printf "tests: %d passed, %d failed\n", passed, failed }' /dev/null "${logs[@]}"
   echo "=== summary after ${SECONDS}s, CPU $(cpu_seconds)s"

@@ -27,5 +27,6 @@ mod read_consistency;
 mod rollback;
 mod second_region;
 pub(crate) mod snapshot_catch_up;
+mod snapshot_parts;
 mod snapshots;
 pub(crate) mod upgrade;

@@ -21,5 +21,5 @@ mod s3_backup;
 mod s3_options;
 pub(crate) mod scheduled_backup;
 mod short_log;
-mod stopped_node;
+pub(crate) mod stopped_node;
 mod unreadable;

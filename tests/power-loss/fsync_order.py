@@ -31,9 +31,9 @@ def identity_name_is_synced(trace: Trace) -> list[bool]:
     return verdicts
 
 
-def snapshot_is_synced_before_rename(trace: Trace) -> list[bool]:
+def snapshot_is_synced_before_rename(trace: Trace, pattern: str = "snapshot/*.snap") -> list[bool]:
     verdicts = []
-    for rename in trace.find("rename", "snapshot/*.snap"):
+    for rename in trace.find("rename", pattern):
         writes = [write for write in trace.find("write", "snapshot/*") if write.inode == rename.inode]
         verdicts.append(trace.is_durable(writes[-1], rename))
     return verdicts
@@ -41,6 +41,14 @@ def snapshot_is_synced_before_rename(trace: Trace) -> list[bool]:
 
 def snapshot_name_is_synced(trace: Trace) -> list[bool]:
     return [is_followed_by_sync(trace, rename, "snapshot") for rename in trace.find("rename", "snapshot/*.snap")]
+
+
+def part_is_synced_before_rename(trace: Trace) -> list[bool]:
+    return snapshot_is_synced_before_rename(trace, "snapshot/*.part")
+
+
+def part_name_is_synced(trace: Trace) -> list[bool]:
+    return [is_followed_by_sync(trace, rename, "snapshot") for rename in trace.find("rename", "snapshot/*.part")]
 
 
 def rebuilt_history_is_synced_before_rename(trace: Trace) -> list[bool]:

@@ -105,7 +105,10 @@ class FsyncOrderTest(unittest.TestCase):
         self.check(restart, rules)
 
     def test_built_snapshot(self):
-        rules = {"snapshot/*": [order.snapshot_is_synced_before_rename], "snapshot": [order.snapshot_name_is_synced]}
+        rules = {
+            "snapshot/*": [order.snapshot_is_synced_before_rename, order.part_is_synced_before_rename],
+            "snapshot": [order.snapshot_name_is_synced, order.part_name_is_synced],
+        }
         self.check(build_snapshot, rules)
 
     def test_received_snapshot_and_rebuilt_store(self):

@@ -1,9 +1,12 @@
-//! Builds, receives, verifies and prunes this node's snapshot files. The newest two are retained.
+//! Builds, loads and verifies this node's snapshots.
 //!
 //! A file gets its final name only when it is complete. `quorate_core::store::snapshot` defines the
 //! format and its checksums.
 
+mod cleanup;
 pub(crate) mod failure;
+pub(crate) mod file;
+mod incoming;
 
 use std::fs;
 use std::io;
@@ -15,12 +18,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_core::encryption::Keys;
 use quorate_core::failpoint;
-use quorate_core::file_io::slow_delete::{discard, is_discarded};
 use quorate_core::file_io::{at_path, create_subdir};
 use quorate_core::store::State;
-use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
+use quorate_core::store::snapshot::{self, SnapshotFileError, SnapshotTarget};
+use quorate_core::time::LogTime;
 
 use self::failure::{describe_unreadable, log_verification_error};
+pub use self::file::SnapshotFile;
 use crate::host::Host;
 use crate::membership::format;
 use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};
@@ -28,51 +32,11 @@ use crate::types::{LogId, SnapshotMeta, TypeConfig, log_id, term_of};
 /// An openraft snapshot whose data is a [`SnapshotFile`].
 pub type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
-/// Number of snapshots retained.
-const RETAINED_SNAPSHOTS: usize = 2;
 const SUFFIX: &str = "snap";
 /// The file name of a partially received snapshot.
 const PARTIAL: &str = "incoming.part";
 /// Rate limit for writing and verifying snapshots, so that the log's fsyncs are not delayed.
 const BYTES_PER_SECOND: u64 = 50 << 20;
-
-/// One snapshot file; a received one that was never installed is deleted when dropped.
-#[derive(Debug, Clone)]
-pub struct SnapshotFile {
-    path: Arc<OwnedPath>,
-    size_bytes: u64,
-    /// The state in a received file, loaded during verification.
-    state: Option<State>,
-}
-
-#[derive(Debug)]
-struct OwnedPath {
-    path: PathBuf,
-    is_temporary: bool,
-}
-
-impl Drop for OwnedPath {
-    fn drop(&mut self) {
-        if self.is_temporary {
-            // Ignore a failure: the next start deletes leftover temporary files.
-            drop(discard(&self.path));
-        }
-    }
-}
-
-impl SnapshotFile {
-    /// Returns the file's path.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.path.path
-    }
-
-    /// Returns the file's size.
-    #[must_use]
-    pub const fn size_bytes(&self) -> u64 {
-        self.size_bytes
-    }
-}
 
 /// The count and last error of the snapshot builds that failed since a snapshot was last built or
 /// installed.
@@ -102,9 +66,11 @@ pub struct SnapshotDir {
     /// that file has failed a later verification.
     verified: Mutex<Option<LogId>>,
     failures: Mutex<BuildFailures>,
-    /// The file of the last successful build. Locked during a build, which continues if the request
-    /// that started it is canceled.
-    last_built: Mutex<Option<PreviousSnapshot>>,
+    /// Locked during a build, which continues if the request that started it is canceled.
+    building: Mutex<()>,
+    /// Locked while files get their final names or are pruned. A new part would otherwise be deleted
+    /// before the snapshot that lists it has its name.
+    naming: Mutex<()>,
     incoming: AtomicU64,
     /// Set to abort a build in progress.
     stopping: AtomicBool,
@@ -125,23 +91,6 @@ impl SnapshotDir {
         Ok(snapshots)
     }
 
-    /// Creates the directory if necessary, and discards incomplete files. Blocking.
-    pub(crate) fn discard_incomplete(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.dir)?;
-        for entry in fs::read_dir(&self.dir)? {
-            let entry = entry?;
-            let path = entry.path();
-            let should_keep = path.extension().is_some_and(|suffix| suffix == SUFFIX)
-                || path.file_name().is_some_and(|name| name == PARTIAL)
-                || is_discarded(&path);
-            // Leave directories alone: a separate file system has `lost+found` here.
-            if !should_keep && !entry.file_type()?.is_dir() {
-                discard(&path)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Opens the directory for reading, without modifying it.
     pub(crate) fn open_read_only(dir: &Path, cluster_id: Arc<std::sync::OnceLock<u64>>) -> Self {
         let dir = dir.to_owned();
@@ -152,7 +101,8 @@ impl SnapshotDir {
             newest: Mutex::default(),
             verified: Mutex::default(),
             failures: Mutex::default(),
-            last_built: Mutex::default(),
+            building: Mutex::default(),
+            naming: Mutex::default(),
             incoming: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
         }
@@ -233,7 +183,7 @@ impl SnapshotDir {
         Ok(LoadedSnapshot { state: State::default(), unreadable })
     }
 
-    /// Makes the newest snapshot file up to `applied` the current snapshot. Reads only its header,
+    /// Makes the newest snapshot file up to `applied` the current snapshot. Reads only its headers,
     /// to keep startup fast. [`Self::verify_newest`] reads the rest. Blocking.
     ///
     /// # Errors
@@ -248,11 +198,11 @@ impl SnapshotDir {
                 // The state would have come from this file if `load_newest` could read it.
                 continue;
             }
-            match snapshot::read_header(&path) {
-                Ok(header) => {
+            match snapshot::read_header(&path).and_then(|it| Ok((it, SnapshotFile::stored(&path)?)))
+            {
+                Ok((header, file)) => {
                     let last_membership = format::decode_stored(&header.membership)?;
-                    let meta = SnapshotMeta { last_log_id: Some(id), last_membership };
-                    self.set_newest(meta, &path)?;
+                    self.set_newest(SnapshotMeta { last_log_id: Some(id), last_membership }, file);
                     return Ok(());
                 }
                 Err(error) => log_verification_error(&id, &path, &error),
@@ -272,12 +222,12 @@ impl SnapshotDir {
             return true;
         };
         let mut verified = self.verified.lock();
-        // Do not report corruption if the node is stopping, or a newer snapshot has replaced this
-        // one.
-        if self.stopping.load(Ordering::Relaxed) || *verified > Some(id) {
+        let is_replaced = self.current().is_some_and(|it| !it.snapshot.is_same(&snapshot));
+        if self.stopping.load(Ordering::Relaxed) || is_replaced {
             return true;
         }
         *verified = None;
+        snapshot.mark_damaged();
         drop(verified);
         log_verification_error(&id, snapshot.path(), &error);
         false
@@ -288,7 +238,7 @@ impl SnapshotDir {
         *self.verified.lock()
     }
 
-    /// Returns the consecutive failed builds, including those for backups.
+    /// Returns the consecutive failed builds.
     pub(crate) fn failures(&self) -> BuildFailures {
         self.failures.lock().clone()
     }
@@ -309,20 +259,16 @@ impl SnapshotDir {
         Ok(())
     }
 
-    fn set_newest(&self, meta: SnapshotMeta, path: &Path) -> io::Result<SnapshotFile> {
-        let size_bytes = fs::metadata(path)?.len();
-        let owned = OwnedPath { path: path.to_owned(), is_temporary: false };
-        let file = SnapshotFile { path: Arc::new(owned), size_bytes, state: None };
+    fn set_newest(&self, meta: SnapshotMeta, file: SnapshotFile) {
         let mut newest = self.newest.lock();
         // A build that finishes after a newer snapshot was installed must not replace it.
         let is_newer = newest
             .as_ref()
             .is_none_or(|(current_meta, _)| current_meta.last_log_id <= meta.last_log_id);
         if is_newer {
-            *newest = Some((meta, file.clone()));
+            *newest = Some((meta, file));
             *self.failures.lock() = BuildFailures::default();
         }
-        Ok(file)
     }
 
     /// Makes any build in progress fail.
@@ -339,50 +285,81 @@ impl SnapshotDir {
             .map(|(meta, file)| RaftSnapshot { meta: meta.clone(), snapshot: file.clone() })
     }
 
-    /// Writes a point-in-time state to a file and makes it the current snapshot. Blocking and
-    /// rate-limited.
+    /// Returns the log ID of the current snapshot.
+    pub(crate) fn current_id(&self) -> Option<LogId> {
+        self.newest.lock().as_ref()?.0.last_log_id
+    }
+
+    /// Writes a point-in-time state and makes it the current snapshot. `now` is the cluster's date.
+    /// Blocking and rate-limited.
     ///
     /// # Errors
-    /// Fails if the file cannot be written. The partial file is discarded.
+    /// Fails if a file cannot be written. The partial files are discarded.
     pub(crate) fn build(
         &self,
         host: &Host,
         state: State,
         meta: SnapshotMeta,
+        now: LogTime,
     ) -> io::Result<RaftSnapshot> {
-        let Some(id) = &meta.last_log_id else {
+        let Some(id) = meta.last_log_id else {
             return Err(io::Error::other(
                 "cannot take a snapshot: no log entry has been applied yet",
             ));
         };
-        let mut last_built = self.last_built.lock();
-        let path = self.dir.join(file_name(id));
-        let temp_path = path.with_extension("tmp");
-        let cluster = self.cluster_id.get().copied().unwrap_or_default();
-        let throttle = |bytes| self.throttle(host, bytes);
-        let previous = last_built.as_ref();
-        let written = self.recreate_dir(host).and_then(|()| {
-            snapshot::write_reusing(state, cluster, &temp_path, &self.keys, previous, throttle)
-        });
-        let written = written.and_then(|(_, blocks)| {
+        let _one_at_a_time = self.building.lock();
+        let path = self.dir.join(file_name(&id));
+        let previous = self.current();
+        let target = self.target(&path, previous.as_ref());
+        let built = self.recreate_dir(host).and_then(|()| {
+            let pending = snapshot::prepare(state, target, now, |it| self.throttle(host, it))?;
             failpoint::point("snapshot-written");
-            snapshot::finish_rename(&temp_path, &path)?;
-            *last_built = Some(PreviousSnapshot { path: path.clone(), blocks });
-            Ok(())
+            self.make_current(&meta, id, || pending.commit())
         });
-        if let Err(error) = written {
-            drop(discard(&temp_path));
-            let error = into_io(error);
+        let file = built.map_err(into_io).inspect_err(|error| {
             let mut failures = self.failures.lock();
             failures.count = failures.count.saturating_add(1);
             failures.last_error = error.to_string();
-            return Err(error);
-        }
-        let file = self.set_newest(meta.clone(), &path)?;
-        self.mark_verified(*id);
-        self.prune();
+        })?;
         failpoint::point("snapshot-pruned");
         Ok(RaftSnapshot { meta, snapshot: file })
+    }
+
+    /// Writes a state to one self-contained file at `path`. Blocking and rate-limited.
+    pub(crate) fn write_backup(&self, host: &Host, state: State, path: &Path) -> io::Result<()> {
+        let previous = self.current();
+        let target = self.target(path, previous.as_ref());
+        let written = snapshot::write_complete(state, target, |it| self.throttle(host, it));
+        written.map(drop).map_err(into_io)
+    }
+
+    fn target<'a>(
+        &'a self,
+        path: &'a Path,
+        previous: Option<&'a RaftSnapshot>,
+    ) -> SnapshotTarget<'a> {
+        let cluster_id = self.cluster_id.get().copied().unwrap_or_default();
+        // Verification can find more than the checksum with which a build checks a part.
+        let previous = previous.filter(|it| !it.snapshot.is_damaged()).map(|it| it.snapshot.path());
+        SnapshotTarget { path, cluster_id, keys: &self.keys, previous }
+    }
+
+    /// Calls `rename`, which durably names the verified snapshot at `id`. Then makes that snapshot the
+    /// current one, and discards the files that it has made unnecessary.
+    fn make_current(
+        &self,
+        meta: &SnapshotMeta,
+        id: LogId,
+        rename: impl FnOnce() -> Result<(), SnapshotFileError>,
+    ) -> Result<SnapshotFile, SnapshotFileError> {
+        let naming = self.naming.lock();
+        // Ignore a failure to delete the part of a failed snapshot: the next pruning retries it.
+        rename().inspect_err(|_| drop(self.discard_unlisted_parts(&naming)))?;
+        let file = SnapshotFile::stored(&self.dir.join(file_name(&id)))?;
+        self.set_newest(meta.clone(), file.clone());
+        self.mark_verified(id);
+        self.prune(&naming);
+        Ok(file)
     }
 
     /// Creates the directory again if it has been deleted. Blocking.
@@ -395,90 +372,13 @@ impl SnapshotDir {
             source: at_path(&self.dir)(error),
         })
     }
-
-    /// Verifies a received file, gives it its final name, and returns its state. Blocking.
-    ///
-    /// # Errors
-    /// `InvalidData` if a checksum is wrong, or the last log ID differs from the leader's.
-    pub fn install(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> io::Result<State> {
-        let state = match &file.state {
-            Some(state) => state.clone(),
-            None => snapshot::read_with_keys(file.path(), &self.keys).map_err(into_io)?.0,
-        };
-        let position = state.header().applied.map(|(term, index)| log_id(term, index));
-        if position != meta.last_log_id {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the snapshot's last log ID does not match the one sent by the leader",
-            ));
-        }
-        if let Some(id) = &meta.last_log_id {
-            failpoint::point("install-verified");
-            let path = self.dir.join(file_name(id));
-            snapshot::finish_rename(file.path(), &path).map_err(into_io)?;
-            self.set_newest(meta.clone(), &path)?;
-            self.mark_verified(*id);
-            self.prune();
-            failpoint::point("install-named");
-        }
-        Ok(state)
-    }
-
-    /// Returns the path at which received chunks are assembled. The file survives a restart.
-    pub(crate) fn partial(&self) -> PathBuf {
-        self.dir.join(PARTIAL)
-    }
-
-    /// Verifies the fully received file and prepares it for installation. Blocking.
-    ///
-    /// # Errors
-    /// `InvalidData` if the file is corrupt or not at `position`. The file is then discarded.
-    pub(crate) fn received(&self, position: Option<LogId>) -> io::Result<SnapshotFile> {
-        let partial = self.partial();
-        let state = read_verified(&partial, position, &self.keys).inspect_err(|error| {
-            if error.kind() == io::ErrorKind::InvalidData {
-                // Ignore a failure to delete the file: the next transfer overwrites it.
-                drop(discard(&partial));
-            }
-        })?;
-        let size_bytes = fs::metadata(&partial)?.len();
-        let path = self.incoming();
-        fs::rename(&partial, &path)?;
-        let path = Arc::new(OwnedPath { path, is_temporary: true });
-        Ok(SnapshotFile { path, size_bytes, state: Some(state) })
-    }
-
-    /// Returns a new temporary path for a received file.
-    fn incoming(&self) -> PathBuf {
-        let number = self.incoming.fetch_add(1, Ordering::Relaxed);
-        self.dir.join(format!("incoming-{number}.tmp"))
-    }
-
-    /// Discards all but the newest `RETAINED_SNAPSHOTS` snapshots. The next call retries failures.
-    fn prune(&self) {
-        let old = self.files().map(|files| files.into_iter().skip(RETAINED_SNAPSHOTS));
-        let removed = old.and_then(|mut old| old.try_for_each(|(_, path)| discard(&path)));
-        if let Err(error) = removed {
-            tracing::warn!(%error, "failed to delete old snapshots");
-        }
-    }
-}
-
-/// Reads the state in a received file, and checks that it is intact and at `position`.
-fn read_verified(path: &Path, position: Option<LogId>, keys: &Keys) -> io::Result<State> {
-    let (state, _) = snapshot::read_with_keys(path, keys).map_err(into_io)?;
-    if state.header().applied.map(|(term, index)| log_id(term, index)) == position {
-        Ok(state)
-    } else {
-        let message = "the snapshot's last log ID does not match the one sent by the leader";
-        Err(io::Error::new(io::ErrorKind::InvalidData, message))
-    }
 }
 
 fn into_io(error: SnapshotFileError) -> io::Error {
     match error {
         SnapshotFileError::Io { source, .. } => source,
         SnapshotFileError::Corrupt { .. }
+        | SnapshotFileError::MissingPart { .. }
         | SnapshotFileError::Encryption(_)
         | SnapshotFileError::NewerFormat { .. }
         | SnapshotFileError::NewerRow { .. } => invalid(error),

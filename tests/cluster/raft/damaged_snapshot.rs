@@ -1,11 +1,13 @@
-//! A snapshot that is damaged or deleted while its node runs.
+//! A snapshot or a retained backup that is damaged or deleted while its node runs.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use quorate_core::store::snapshot::stored_extents;
+
 use super::snapshot_catch_up::write_until_purged;
-use crate::harness::{Cluster, Key, Node, Options, READY_TIMEOUT, wait_until};
+use crate::harness::{Cluster, Key, Node, Options, READY_TIMEOUT, cluster_command, wait_until};
 use crate::storage::backup::{backup, restore};
 use crate::storage::corruption::files_under;
 
@@ -48,17 +50,18 @@ fn has_open(node: &Node, path: &Path) -> bool {
 async fn follower_catches_up_when_snapshot_of_leader_is_damaged() {
     let mut cluster = Cluster::start_with(3, &Options::small_log().stable_leader()).await;
     cluster.wait_for_feature_level().await;
-    let home = tempfile::tempdir().unwrap();
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    for damage in SnapshotDamage::ALL {
+    let cases =
+        SnapshotDamage::ALL.into_iter().flat_map(|damage| [(damage, false), (damage, true)]);
+    for (damage, is_part) in cases {
         cluster.node(follower).kill();
         let applied = cluster.client(leader).state().await.unwrap().applied_index.unwrap();
         write_until_purged(cluster.client(leader), applied).await;
-        // A backup brings the snapshot up to date, so that no other one replaces it.
-        let saved = backup(&cluster, leader, &home.path().join(format!("{damage:?}"))).await;
-        assert!(saved.success, "{saved:?}");
-        damage.apply(&newest_snapshot(&cluster.nodes()[leader]));
+        // Bring the snapshot up to date, so that no other one replaces it.
+        cluster_command(cluster.client(leader), &["snapshot"]).await.expect_success();
+        let files = stored_extents(&newest_snapshot(&cluster.nodes()[leader])).unwrap();
+        damage.apply(&files[usize::from(is_part)].path);
 
         cluster.node(follower).start();
         cluster.wait_ready().await;
@@ -70,11 +73,10 @@ async fn follower_catches_up_when_snapshot_of_leader_is_damaged() {
 /// The leader starts a transfer while the follower is down, and keeps the file open.
 #[tokio::test]
 async fn follower_catches_up_when_snapshot_is_damaged_during_transfer() {
-    // Only the backups take snapshots, so no later one replaces the damaged file.
+    // Only the test takes snapshots, so no later one replaces the damaged file.
     let options = Options::default().with("--raft-log-keep-bytes", "131072").stable_leader();
     let mut cluster = Cluster::start_with(3, &options).await;
     cluster.wait_for_feature_level().await;
-    let home = tempfile::tempdir().unwrap();
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     for damage in [SnapshotDamage::Truncated, SnapshotDamage::Overwritten] {
@@ -83,8 +85,7 @@ async fn follower_catches_up_when_snapshot_is_damaged_during_transfer() {
             let content = format!("{damage:?} {number} {}", "f".repeat(64 * 1024));
             cluster.client(leader).publish(&Key::new("filler"), &content).await.acknowledged();
         }
-        let saved = backup(&cluster, leader, &home.path().join(format!("{damage:?}"))).await;
-        assert!(saved.success, "{saved:?}");
+        cluster_command(cluster.client(leader), &["snapshot"]).await.expect_success();
         let node = &cluster.nodes()[leader];
         let snapshot = newest_snapshot(node);
         let has_started = async || has_open(node, &snapshot).then_some(());
@@ -100,7 +101,7 @@ async fn follower_catches_up_when_snapshot_is_damaged_during_transfer() {
 }
 
 #[tokio::test]
-async fn backup_of_idle_node_replaces_only_damaged_snapshot() {
+async fn backup_of_idle_node_replaces_only_damaged_backup() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
     cluster.wait_for_feature_level().await;
     cluster.client(0).publish(&Key::new("a"), "x").await.acknowledged();
@@ -114,15 +115,14 @@ async fn backup_of_idle_node_replaces_only_damaged_snapshot() {
     };
     let node = &cluster.nodes()[0];
     back_up_and_restore("first").await;
-    let intact = newest_snapshot(node);
+    let retained = || files_under(&node.data_dir().join("backup")).pop().unwrap();
+    let intact = retained();
     let inode = intact.metadata().unwrap().ino();
     back_up_and_restore("second").await;
-    assert_eq!(intact.metadata().unwrap().ino(), inode, "an intact snapshot was replaced");
-    assert!(!node.log().contains(LOGGED));
+    assert_eq!(intact.metadata().unwrap().ino(), inode, "an intact backup was replaced");
 
     for damage in SnapshotDamage::ALL {
-        damage.apply(&newest_snapshot(node));
+        damage.apply(&retained());
         back_up_and_restore(&format!("{damage:?}")).await;
     }
-    assert!(node.log().contains(LOGGED));
 }

@@ -8,7 +8,7 @@ use crate::harness::{
     Cluster, Key, Options, READY_TIMEOUT, ReadConsistency, Writers, cluster_command,
     cluster_status, quorate, wait_until,
 };
-use crate::storage::corruption::files_under;
+use crate::storage::stopped_node::snapshots;
 
 async fn wait_for_alarm(cluster: &Cluster, at: usize, text: &str) {
     cluster.nodes()[at].wait_responding().await;
@@ -108,13 +108,11 @@ async fn start_with_wrong_state() -> Cluster {
     let options = Options::default().long_write_deadline().with("--auto-replace-after", "2s");
     let mut cluster = Cluster::start_with(3, &options).await;
     cluster.client(0).publish(&Key::new("kept"), "kept").await.acknowledged();
-    let (home, server) = (tempfile::tempdir().unwrap(), cluster.client(0).address().to_string());
-    let file = home.path().join("backup");
-    // A backup leaves a snapshot. Change the state in it, as a bug in apply would.
-    quorate(&["backup", "--server", &server, file.to_str().unwrap()]).await.expect_success();
+    // Change the state in a snapshot, as a bug in apply would.
+    cluster_command(cluster.client(0), &["snapshot"]).await.expect_success();
     cluster.node(0).stop().await;
     let data = cluster.nodes()[0].data_dir();
-    let path = files_under(&data.join("snapshot")).pop().unwrap();
+    let path = snapshots(&data).pop().unwrap();
     let (state, info) = snapshot::read(&path).unwrap();
     let store = Store::new(state);
     let (id, revision) =

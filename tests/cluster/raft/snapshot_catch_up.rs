@@ -1,9 +1,11 @@
 //! Catching up from a snapshot when a node's missing entries have been purged from the log.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_core::store::snapshot::is_part_name;
 use tokio::io::{AsyncReadExt, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
@@ -279,7 +281,11 @@ async fn snapshot_transfer_resumes_after_disconnect() {
     assert!(!since.contains(started_message), "{log}");
     wait_until("no partial snapshots", READY_TIMEOUT, async || {
         let files = files_under(&cluster.nodes()[lagging].data_dir().join("snapshot"));
-        files.iter().all(|it| it.extension().is_some_and(|it| it == "snap")).then_some(())
+        let is_complete = |path: &PathBuf| {
+            path.extension().is_some_and(|it| it == "snap")
+                || path.file_name().is_some_and(is_part_name)
+        };
+        files.iter().all(is_complete).then_some(())
     })
     .await;
 }

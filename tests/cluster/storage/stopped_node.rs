@@ -30,7 +30,7 @@ pub(super) async fn purge_log(cluster: &Cluster) {
 }
 
 /// Returns a stopped node with a purged log, two snapshots, and a write after them.
-pub(super) async fn stopped_node() -> Cluster {
+pub(crate) async fn stopped_node() -> Cluster {
     let mut cluster = Cluster::start_standalone(&Options::small_log().long_write_deadline()).await;
     cluster.wait_for_feature_level().await;
     purge_log(&cluster).await;
@@ -42,7 +42,7 @@ pub(super) async fn stopped_node() -> Cluster {
 }
 
 /// Returns the snapshot files, oldest first.
-pub(super) fn snapshots(data: &Path) -> Vec<PathBuf> {
+pub(crate) fn snapshots(data: &Path) -> Vec<PathBuf> {
     let mut files = files_under(&data.join("snapshot"));
     files.retain(|path| path.extension().is_some_and(|it| it == "snap"));
     files
@@ -53,7 +53,7 @@ pub(super) fn copy_dir(from: &Path, to: &Path) {
 }
 
 /// Returns the content of each file, except the one that the harness deletes before a start.
-pub(super) fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let files = files_under(data).into_iter().filter(|path| !path.ends_with("ports.json"));
     files.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
 }
@@ -64,7 +64,7 @@ pub(super) fn last_output(cluster: &Cluster) -> String {
 }
 
 /// Starts the node, asserts that it has the last write, and returns its output.
-pub(super) async fn start_with_all_data(cluster: &mut Cluster) -> String {
+pub(crate) async fn start_with_all_data(cluster: &mut Cluster) -> String {
     cluster.node(0).start();
     cluster.wait_ready().await;
     assert_eq!(cluster.client(0).read(&Key::new("last")).await, Some(last_content()));
@@ -72,7 +72,7 @@ pub(super) async fn start_with_all_data(cluster: &mut Cluster) -> String {
 }
 
 /// Starts the node, asserts that it exits with an error, and returns its last line.
-pub(super) async fn failed_start(cluster: &mut Cluster) -> String {
+pub(crate) async fn failed_start(cluster: &mut Cluster) -> String {
     cluster.node(0).start();
     assert!(!cluster.node(0).wait_exit(READY_TIMEOUT).await.success());
     last_output(cluster).lines().last().unwrap().to_owned()

@@ -1,5 +1,8 @@
-//! The snapshot file format: one state as rows in checksummed blocks. A file is rejected entirely
+//! The snapshot file format: one state as rows in checksummed blocks. A snapshot is rejected entirely
 //! if any byte is corrupt.
+//!
+//! A backup, and a snapshot below [`INCREMENTAL_LEVEL`], is one *section* with all rows. An
+//! incremental snapshot consists of several sections, which `layout` describes. A section is:
 //!
 //! ```text
 //! magic "QRTSNAP1" | version u32
@@ -11,7 +14,7 @@
 //! ```
 //!
 //! Numbers are little-endian. A block's checksum covers its length, flags and data. The data is at
-//! most 1 MiB before compression. The MD5 covers the file up to and including the 0 that ends the
+//! most 1 MiB before compression. The MD5 covers the section up to and including the 0 that ends the
 //! blocks. The raft crate names, selects and transfers snapshot files.
 //!
 //! A state with an active encryption key is written as version 2. An encryption header follows the
@@ -20,8 +23,13 @@
 mod block;
 mod block_cipher;
 mod corruption;
+mod incremental;
+mod layout;
+mod parts;
 mod read;
-mod reuse;
+mod row_splitter;
+mod section_reader;
+mod section_writer;
 mod write;
 
 use std::io;
@@ -35,12 +43,19 @@ use crate::proto::{self, RecordError};
 use crate::time::Revision;
 
 pub use corruption::SnapshotCorruption;
+pub use incremental::{PendingSnapshot, prepare};
+pub use layout::{FileExtent, is_part_name, stored_extents};
+pub use parts::has_overdue_part;
 pub use read::{
     fuzz_block, read, read_header, read_with_keys, verify, verify_checksums, verify_stream,
     verify_with_keys,
 };
-pub use reuse::{HistoryBlocks, PreviousSnapshot};
-pub use write::{finish_rename, write, write_reusing, write_stream, write_with_keys};
+pub use write::{
+    SnapshotTarget, finish_rename, write, write_complete, write_stream, write_with_keys,
+};
+
+/// The feature level from which a node's own snapshots keep the history in parts.
+pub const INCREMENTAL_LEVEL: u32 = 12;
 
 const MAGIC: [u8; 8] = *b"QRTSNAP1";
 const END_MAGIC: [u8; 8] = *b"QRTSNEND";
@@ -82,12 +97,14 @@ pub struct SnapshotFileHeader {
     pub feature_level: u32,
     /// The key with which the file is encrypted, or `None` if it is not encrypted.
     pub key: Option<KeyFingerprint>,
+    is_incremental: bool,
     store_header: Bytes,
 }
 
 impl SnapshotFileHeader {
     fn decode(bytes: Bytes, key: Option<KeyFingerprint>) -> Result<Self, RecordError> {
-        let proto::SnapshotHeader { cluster_id, store_header } = prost::Message::decode(bytes)?;
+        let proto::SnapshotHeader { cluster_id, store_header, is_incremental, .. } =
+            prost::Message::decode(bytes)?;
         let header: proto::StoreHeader = prost::Message::decode(store_header.clone())?;
         Ok(Self {
             cluster_id,
@@ -97,6 +114,7 @@ impl SnapshotFileHeader {
             config_count: header.config_count,
             feature_level: header.feature_level,
             key,
+            is_incremental,
             store_header: Bytes::copy_from_slice(&store_header),
         })
     }
@@ -107,13 +125,26 @@ impl SnapshotFileHeader {
 pub struct SnapshotFileInfo {
     /// The file's header.
     pub header: SnapshotFileHeader,
-    /// The number of rows of all types.
+    /// The number of the state's rows of all types.
     pub rows: u64,
-    /// The file size in bytes.
+    /// The size in bytes, including all parts.
     pub bytes: u64,
-    /// The MD5 of the file without its trailer, which identifies the file.
+    /// The MD5 of the first section without its trailer.
     pub hash: [u8; 16],
 }
+
+/// The size and checksums of a section, which identify it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct SectionId {
+    /// The MD5 in the trailer.
+    hash: [u8; 16],
+    bytes: u64,
+    /// The CRC-32C of all bytes, which is much faster to check than the MD5.
+    crc: u32,
+}
+
+/// A callback that gets the number of bytes read or written, and may sleep. Its error aborts the work.
+type Throttle<'a> = &'a mut dyn FnMut(usize) -> io::Result<()>;
 
 /// An error while writing or reading a snapshot file.
 #[derive(Debug, thiserror::Error)]
@@ -138,6 +169,14 @@ pub enum SnapshotFileError {
         offset: u64,
         /// The kind of corruption.
         reason: SnapshotCorruption,
+    },
+    /// A part that an incremental snapshot lists does not exist.
+    #[error("{} is incomplete: its history part {} is missing", path.display(), part.display())]
+    MissingPart {
+        /// The snapshot file.
+        path: PathBuf,
+        /// The part's file.
+        part: PathBuf,
     },
     /// The file's key is missing or wrong, or the file was modified.
     #[error(transparent)]

@@ -1,23 +1,25 @@
-//! Creates backups and serves them for download. A backup is a snapshot that includes every write
-//! acknowledged before it was requested. [`crate::admin::restore`] restores one.
+//! Creates backups and serves them for download. A backup is one file with a whole state, including
+//! every write acknowledged before it was requested. [`crate::admin::restore`] restores one.
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::file_io::{create_subdir, read_range, slow_delete};
+use quorate_core::store::Store;
 use quorate_core::store::snapshot::{self, SnapshotFileInfo};
+use tokio::sync::Mutex;
 
 use crate::host::Host;
 use crate::snapshot::SnapshotDir;
-use crate::types::LogId;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
 pub(super) const MAX_BACKUPS: usize = 2;
 const SUFFIX: &str = "snap";
+/// The name of a backup that is being written.
+const TEMP_NAME: &str = "backup.tmp";
 /// Maximum size of one downloaded chunk.
 pub const MAX_CHUNK_BYTES: usize = 8 << 20;
 
@@ -32,8 +34,7 @@ pub struct Backup {
     pub index: u64,
 }
 
-/// A verified backup that this process reads directly. The file stays intact while it is open,
-/// even after newer snapshots have replaced it.
+/// A verified backup that this process reads directly. Its disk space is freed once the file is closed.
 #[derive(Debug)]
 pub struct OpenBackup {
     /// The backup file.
@@ -63,61 +64,87 @@ pub(crate) fn discard_leftovers(dir: &Path) -> io::Result<()> {
     slow_delete::discard(dir)
 }
 
-/// Returns whether two paths are links to one file.
-fn is_same_file(one: &Path, other: &Path) -> bool {
-    let identity = |path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    identity(one).is_some_and(|found| identity(other) == Some(found))
-}
-
-/// Copies a file atomically.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let temp_path = to.with_extension("tmp");
-    let copied = slow_delete::open(from)
-        .and_then(|mut from| io::copy(&mut from, &mut File::create(&temp_path)?))
-        .and_then(|_| fs::rename(&temp_path, to));
-    copied.inspect_err(|_| {
-        // Ignore a failure: the next start deletes the whole backup directory.
-        drop(slow_delete::discard(&temp_path));
-    })
+pub(super) fn nothing_applied() -> io::Error {
+    io::Error::other("cannot take a backup: no log entry has been applied yet")
 }
 
 /// The directory of backups that await download.
 pub(crate) struct BackupDir {
     path: PathBuf,
+    host: Host,
+    store: Arc<Store>,
     snapshots: Arc<SnapshotDir>,
+    /// Locked while a backup is written, which continues if its request is canceled.
+    writing: Arc<Mutex<()>>,
 }
 
 impl BackupDir {
-    pub(crate) const fn new(path: PathBuf, snapshots: Arc<SnapshotDir>) -> Self {
-        Self { path, snapshots }
+    pub(crate) fn new(
+        path: PathBuf,
+        host: Host,
+        store: Arc<Store>,
+        snapshots: Arc<SnapshotDir>,
+    ) -> Self {
+        Self { path, host, store, snapshots, writing: Arc::default() }
     }
 
-    /// Retains the current snapshot as a backup.
-    pub(crate) async fn add_current(self: Arc<Self>) -> Result<Backup, BackupError> {
-        let result = tokio::task::spawn_blocking(move || self.link_backup()).await;
-        Ok(result.map_err(io::Error::other)??)
+    /// Writes a backup of the applied state, and retains it for download.
+    pub(crate) async fn add(self: Arc<Self>) -> io::Result<Backup> {
+        self.one_at_a_time(Self::write_retained).await
     }
 
-    /// Opens the snapshot at `at` and verifies its checksums. Unlike [`Self::add_current`], this
-    /// retains no disk space after the file is closed.
-    pub(crate) async fn open_snapshot(
-        &self,
-        host: &Host,
-        at: LogId,
-        state_hash: [u8; 16],
-    ) -> io::Result<OpenBackup> {
-        let snapshots = Arc::clone(&self.snapshots);
-        let host = host.clone();
-        let open = move || {
-            let found = snapshots.files()?.into_iter().find(|(id, _)| *id == at);
-            let (_, path) =
-                found.ok_or_else(|| io::Error::other("a newer snapshot replaced the backup"))?;
-            let file = slow_delete::open(&path)?;
-            let throttle = |bytes| snapshots.throttle(&host, bytes);
-            let info = snapshot::verify_with_keys(&path, snapshots.keys(), throttle);
-            Ok(OpenBackup { file, info: info.map_err(io::Error::other)?, state_hash })
+    /// Writes, verifies and opens a backup of the applied state, without retaining it.
+    pub(crate) async fn open(self: Arc<Self>) -> io::Result<OpenBackup> {
+        self.one_at_a_time(Self::write_opened).await
+    }
+
+    async fn one_at_a_time<T: Send + 'static>(
+        self: Arc<Self>,
+        write: fn(&Self) -> io::Result<T>,
+    ) -> io::Result<T> {
+        // Wait here, so that a canceled request leaves the queue and occupies no thread.
+        let writing = Arc::clone(&self.writing).lock_owned().await;
+        let work = move || {
+            let _writing = writing;
+            create_subdir(&self.path)?;
+            write(&self)
         };
-        tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?
+        tokio::task::spawn_blocking(work).await?
+    }
+
+    fn write_retained(&self) -> io::Result<Backup> {
+        let state = self.store.snapshot();
+        let Some((term, index)) = state.header().applied else { return Err(nothing_applied()) };
+        let name = format!("{term:020}-{index:020}");
+        let path = self.path.join(format!("{name}.{SUFFIX}"));
+        // Keep an intact backup of this state. It may be in a download, and a second file would be
+        // encrypted differently.
+        if self.verify(&path).is_err() {
+            let temp_path = self.path.join(TEMP_NAME);
+            self.snapshots.write_backup(&self.host, state, &temp_path)?;
+            // Ignore a failure to delete the file: the next backup overwrites it.
+            fs::rename(&temp_path, &path)
+                .inspect_err(|_| drop(slow_delete::discard(&temp_path)))?;
+        }
+        self.prune_backups(&path)?;
+        Ok(Backup { name, size_bytes: fs::metadata(&path)?.len(), index })
+    }
+
+    fn write_opened(&self) -> io::Result<OpenBackup> {
+        let state = self.store.snapshot();
+        state.header().applied.ok_or_else(nothing_applied)?;
+        let state_hash = state.hash();
+        let path = self.path.join(TEMP_NAME);
+        self.snapshots.write_backup(&self.host, state, &path)?;
+        let opened = self
+            .verify(&path)
+            .and_then(|info| Ok(OpenBackup { file: slow_delete::open(&path)?, info, state_hash }));
+        slow_delete::discard(&path).and(opened)
+    }
+
+    fn verify(&self, path: &Path) -> io::Result<SnapshotFileInfo> {
+        let throttle = |bytes| self.snapshots.throttle(&self.host, bytes);
+        snapshot::verify_with_keys(path, self.snapshots.keys(), throttle).map_err(io::Error::other)
     }
 
     /// Reads a chunk of a backup, at most [`MAX_CHUNK_BYTES`] long.
@@ -141,27 +168,6 @@ impl BackupDir {
             }
             read => Ok(read?),
         }
-    }
-
-    /// Hard-links the current snapshot into the backup directory, so that it outlives newer
-    /// snapshots.
-    fn link_backup(&self) -> io::Result<Backup> {
-        let current = self.snapshots.current();
-        let current = current.ok_or_else(|| io::Error::other("this node has no snapshot"))?;
-        let path = current.snapshot.path();
-        let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
-        create_subdir(&self.path)?;
-        let backup_path = self.path.join(format!("{name}.{SUFFIX}"));
-        match fs::hard_link(path, &backup_path) {
-            Err(_) if is_same_file(path, &backup_path) => {}
-            // Copy the file if it cannot be linked. It may be on another file system, or it may
-            // replace a damaged snapshot that an earlier backup retained under this name.
-            Err(_) => copy(path, &backup_path)?,
-            Ok(()) => {}
-        }
-        self.prune_backups(&backup_path)?;
-        let index = current.meta.last_log_id.map_or(0, |id| id.index);
-        Ok(Backup { name, size_bytes: current.snapshot.size_bytes(), index })
     }
 
     fn prune_backups(&self, newest: &Path) -> io::Result<()> {

@@ -17,7 +17,7 @@ use quorate_core::store::snapshot::write_stream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::backup::{Backup, MAX_BACKUPS, MAX_CHUNK_BYTES};
+use super::backup::{Backup, MAX_BACKUPS, MAX_CHUNK_BYTES, nothing_applied};
 
 /// Time without a request after which a backup is dropped, which releases its state.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -49,9 +49,7 @@ impl StreamedBackups {
     /// Retains a state for download.
     pub(crate) async fn add(&self, source: BackupState) -> io::Result<Backup> {
         let Some((term, index)) = source.state.header().applied else {
-            return Err(io::Error::other(
-                "cannot take a backup: no log entry has been applied yet",
-            ));
+            return Err(nothing_applied());
         };
         let measured = source.clone();
         let size_bytes = tokio::task::spawn_blocking(|| measured.encode(io::sink())).await??;

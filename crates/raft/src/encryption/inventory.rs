@@ -27,6 +27,7 @@ const MAX_DEPTH: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FileRole {
     Segment,
+    /// A snapshot or one of its history parts.
     Snapshot,
     /// A history file. It also represents the sled database next to it, which has the same key.
     Store,

@@ -256,17 +256,13 @@ impl Rewriter {
                 self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
             }
         }
-        let snapshots = Arc::clone(&self.replica.snapshots);
-        let verified = self.verified;
+        if has_stale(FileRole::Snapshot) {
+            self.parts.snapshotter.discard_superseded().await?;
+        }
         let receiver = Arc::clone(&self.parts.receiver);
         let delete = move || -> io::Result<()> {
-            let snapshots = snapshots.files()?;
-            for StoredFile { path, role, .. } in &stale {
-                let is_superseded =
-                    snapshots.iter().any(|(id, file)| file == path && Some(id.index) < verified);
-                if is_superseded || *role == FileRole::Backup {
-                    discard(path)?;
-                }
+            for file in stale.iter().filter(|file| file.role == FileRole::Backup) {
+                discard(&file.path)?;
             }
             if has_partial {
                 receiver.delete_idle();

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_core::command::{
-    Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, TrimHistory,
-    WriteSource,
+    Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
 use quorate_core::encryption::{
@@ -15,7 +14,7 @@ use quorate_core::encryption::{
 };
 use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{KvKey, KvOp, Mutation, Precondition, Table};
-use quorate_core::store::snapshot::{self, PreviousSnapshot, SnapshotFileError};
+use quorate_core::store::snapshot::{self, INCREMENTAL_LEVEL, SnapshotFileError, SnapshotTarget};
 use quorate_core::store::{State, Store, activate_key};
 use quorate_core::time::{LogTime, Revision, Timestamp};
 
@@ -112,7 +111,7 @@ fn encrypted_state() -> (State, Vec<u8>) {
     (store.snapshot(), value)
 }
 
-fn apply(store: &Store, command: Command) {
+pub(crate) fn apply(store: &Store, command: Command) {
     let sequence = store.snapshot().header().applied.map_or(1, |(_, index)| index + 1);
     let id = ProposalId { origin: 1, nonce: 1, sequence, floor: 0 };
     let mut apply = store.apply();
@@ -158,7 +157,7 @@ impl SnapshotParts {
 }
 
 /// Returns a publish of incompressible content, of which ten fill a block.
-fn random_publish() -> Command {
+pub(crate) fn random_publish() -> Command {
     let mut content = vec![0; 100_000];
     Host::default().fill_random(&mut content).unwrap();
     Command::Publish(Publish {
@@ -175,41 +174,47 @@ fn random_publish() -> Command {
 }
 
 #[test]
-fn copied_snapshot_blocks_are_encrypted_with_active_key() {
+fn parts_and_backups_are_encrypted_with_active_key() {
     let temp_dir = tempfile::tempdir().unwrap();
     let keys = keyring().keys();
     let store = Store::default();
-    apply(&store, Command::RaiseLevel { level: FLOOR_LEVEL });
-    (0..35).for_each(|_| apply(&store, random_publish()));
+    apply(&store, Command::RaiseLevel { level: INCREMENTAL_LEVEL });
+    (0..25).for_each(|_| apply(&store, random_publish()));
     let kept = store.snapshot().all_history().nth(15).unwrap().read().unwrap();
-    let mut path = temp_dir.path().join("plain.snap");
-    let (_, mut blocks) =
-        snapshot::write_reusing(store.snapshot(), 1, &path, &keys, None, |_| Ok(())).unwrap();
-    let contains_content =
-        |file: &[u8]| file.windows(16).any(|it| it == &kept.payload.content()[..16]);
-    assert!(contains_content(&fs::read(&path).unwrap()));
-
-    // Enable encryption, keep the key, and rotate it.
-    for (round, number) in [1, 1, 2].into_iter().enumerate() {
-        apply(&store, activate_key(&fingerprint(number), Precondition::Any));
-        let trim = TrimHistory { before: LogTime(u64::MAX), versions: 0, limit: 1 };
-        apply(&store, Command::TrimHistory(trim));
+    let contains_content = |file: &Path| {
+        fs::read(file).unwrap().windows(16).any(|it| it == &kept.payload.content()[..16])
+    };
+    let mut previous: Option<PathBuf> = None;
+    let mut parts = Vec::new();
+    // Start in plaintext, enable encryption, keep the key, and rotate it.
+    for (round, number) in [0, 1, 1, 2].into_iter().enumerate() {
+        if number > 0 {
+            apply(&store, activate_key(&fingerprint(number), Precondition::Any));
+        }
         let state = store.snapshot();
-        let previous = PreviousSnapshot { path, blocks };
-        path = temp_dir.path().join(format!("{round}.snap"));
-        (_, blocks) =
-            snapshot::write_reusing(state.clone(), 1, &path, &keys, Some(&previous), |_| Ok(()))
-                .unwrap();
-
+        let path = temp_dir.path().join(format!("{round}.snap"));
+        let backup = temp_dir.path().join("backup");
+        let target = SnapshotTarget {
+            path: &path,
+            cluster_id: 1,
+            keys: &keys,
+            previous: previous.as_deref(),
+        };
+        snapshot::prepare(state.clone(), target, LogTime(0), |_| Ok(())).unwrap().commit().unwrap();
+        let target = SnapshotTarget { path: &backup, ..target };
+        snapshot::write_complete(state.clone(), target, |_| Ok(())).unwrap();
+        let part = snapshot::stored_extents(&path).unwrap().remove(1).path;
         let only_key = Keyring::new(vec![key(&format!("k{number}"), number)], Host::default());
-        let (loaded, _) = snapshot::read_with_keys(&path, &only_key.keys()).unwrap();
-        assert_eq!(loaded.hash(), state.hash());
-        let file = fs::read(&path).unwrap();
-        assert!(!contains_content(&file));
-        // The first block of rows has lost entries, and the copied blocks did not replace them.
-        let entries_in_first_block = SnapshotParts::parse(&file).blocks[1].1.len() / 100_000;
-        assert_eq!(entries_in_first_block, 9 - round);
+        for (file, history) in [(&path, &part), (&backup, &backup)] {
+            let (loaded, _) = snapshot::read_with_keys(file, &only_key.keys()).unwrap();
+            assert_eq!(loaded.hash(), state.hash());
+            snapshot::verify_checksums(file).unwrap();
+            assert_eq!(contains_content(history), number == 0);
+        }
+        parts.push(part);
+        previous = Some(path);
     }
+    assert!(parts[0] != parts[1] && parts[1] == parts[2] && parts[2] != parts[3], "{parts:?}");
 }
 
 #[test]

@@ -187,7 +187,12 @@ impl NodeState {
             instances,
             queries,
             snapshotter,
-            backups: Arc::new(BackupDir::new(settings.data_dir.join("backup"), snapshots)),
+            backups: Arc::new(BackupDir::new(
+                settings.data_dir.join("backup"),
+                settings.host.clone(),
+                Arc::clone(&context.replica.store),
+                snapshots,
+            )),
             streamed_backups,
             rotator,
             peer_service: Arc::new(PeerService::new(&context, handlers)),

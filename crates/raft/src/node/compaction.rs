@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::failpoint;
 use tokio::time::Instant;
 
 use self::snapshotter::Snapshotter;
@@ -22,13 +23,16 @@ use crate::peer::pool::PeerPool;
 use crate::peer::snapshot::receiver::SnapshotReceiver;
 use crate::peer::snapshot::transfers::SnapshotTransfers;
 use crate::snapshot::BuildFailures;
-use crate::types::LogIndex;
+use crate::types::{LogId, LogIndex};
 
 /// Interval at which the log size and snapshot age are checked. Polling is cheaper than a
 /// notification for every entry, and precise enough.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay between attempts to rebuild a failing on-disk store.
 const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Interval at which snapshots are checked for parts that have kept a removed history entry too long.
+/// Two intervals and the age at which a part is due must fit into a day.
+const EXPIRY_INTERVAL_MS: u64 = 90 * 60_000;
 /// Consecutive failed snapshots that raise an alarm.
 const FAILURES_BEFORE_ALARM: u32 = 3;
 /// Bounds of the delay before a failed snapshot is retried. It doubles with each retry.
@@ -58,6 +62,9 @@ pub(crate) struct Maintenance {
     retry_delay: Duration,
     /// Whether the previous check did not find the current snapshot's file.
     was_snapshot_missing: bool,
+    next_expiry: Instant,
+    /// The log ID of the current snapshot after the previous check for overdue parts, or at startup.
+    snapshot_at_expiry: Option<LogId>,
     rebuilt_at: Option<Instant>,
     /// The reason why the last rebuild could not begin.
     rebuild_obstacle: Option<String>,
@@ -121,6 +128,8 @@ impl Maintenance {
             backlog,
             retry_delay: MIN_RETRY_DELAY,
             was_snapshot_missing: false,
+            next_expiry: Instant::now(),
+            snapshot_at_expiry: context.replica.snapshots.current_id(),
             rebuilt_at: None,
             rebuild_obstacle: None,
         }
@@ -136,6 +145,7 @@ impl Maintenance {
             }
             self.replace_missing_snapshot().await;
             self.snapshot().await;
+            self.expire_parts().await;
             self.report_snapshot_failures();
             if self.purge().await.is_err() {
                 // Raft has stopped, which also stops the node.
@@ -197,12 +207,24 @@ impl Maintenance {
         }
     }
 
+    /// Gets removed history entries out of the parts even if nothing is written.
+    async fn expire_parts(&mut self) {
+        if Instant::now() < self.next_expiry || self.replica.snapshots.verified().is_none() {
+            return;
+        }
+        let interval_ms = failpoint::bound("part-check-ms", EXPIRY_INTERVAL_MS);
+        self.next_expiry = Instant::now() + Duration::from_millis(interval_ms);
+        if let Err(error) = self.snapshotter.expire_parts(self.snapshot_at_expiry).await {
+            tracing::warn!(%error, "failed to delete removed history entries from the snapshots");
+        }
+        self.snapshot_at_expiry = self.replica.snapshots.current_id();
+    }
+
     fn report_snapshot_failures(&self) {
         let BuildFailures { count, last_error } = self.replica.snapshots.failures();
         let alarm = (count >= FAILURES_BEFORE_ALARM).then(|| {
             let condition = format!(
-                "snapshots keep failing ({last_error}), so this node cannot purge its log or take \
-                 backups"
+                "snapshots keep failing ({last_error}), so this node cannot purge its log"
             );
             let remedy = "free space or repair the disk of the snapshot directory; if a history entry is \
                  corrupt, restart this node";

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_core::file_io::LOST_AND_FOUND;
 use quorate_core::file_io::slow_delete::is_discarded;
+use quorate_core::store::snapshot::is_part_name;
 use rustix::fs::{Access, access};
 
 use crate::log::watermark::WATERMARK_FILE;
@@ -133,8 +134,9 @@ fn is_data_file(name: &OsStr) -> bool {
         return name == "LOCK";
     };
     let numbers = stem.strip_prefix("incoming").unwrap_or(stem);
-    matches!(extension, "seg" | "snap" | "part" | "tmp" | "jsonl")
-        && numbers.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-')
+    let is_numbered = numbers.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    is_numbered && matches!(extension, "seg" | "snap" | "part" | "tmp" | "jsonl")
+        || is_part_name(name)
 }
 
 /// Returns the node's files in `raft/`, `snapshot/` or `audit/`, and the directory `audit/changes/`.
@@ -185,9 +187,17 @@ mod tests {
         fs::create_dir_all(audit.join("given-up.1")).unwrap();
         fs::create_dir(&aside).unwrap();
         std::os::unix::fs::symlink("../audit/given-up.1", aside.join("audit")).unwrap();
-        let own =
-            ["0001.jsonl", "0001.seg", "01-02.snap", "incoming.part", "incoming-1.tmp", "LOCK"];
-        let foreign = ["server.log", "archive.jsonl", "cluster-secret"];
+        let part = "0123456789abcdef0123456789abcdef.part";
+        let own = [
+            "0001.jsonl",
+            "0001.seg",
+            "01-02.snap",
+            part,
+            "incoming.part",
+            "incoming-1.tmp",
+            "LOCK",
+        ];
+        let foreign = ["server.log", "face.part", "archive.jsonl", "cluster-secret"];
         for name in own.iter().chain(&foreign) {
             fs::write(audit.join(name), "").unwrap();
         }

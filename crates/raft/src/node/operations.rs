@@ -227,21 +227,21 @@ impl Node {
         self.inner.conflicts.restart_requested().await;
     }
 
-    /// Takes a snapshot that includes every write acknowledged by any node before this call, and
+    /// Writes a backup that includes every write acknowledged by any node before this call, and
     /// retains it for download.
     ///
     /// # Errors
-    /// [`BackupError`] if the read barrier fails or the snapshot cannot be written.
+    /// [`BackupError`] if the read barrier fails or the backup cannot be written.
     pub async fn begin_backup(&self, deadline: Instant) -> Result<Backup, BackupError> {
         self.read_barrier(deadline).await?;
         self.begin_stale_backup().await
     }
 
-    /// Takes a snapshot of this node's applied state, and retains it for download. It needs no
+    /// Writes a backup of this node's applied state, and retains it for download. It needs no
     /// leader, so it may lack acknowledged writes. If the log is missing, it needs no disk either.
     ///
     /// # Errors
-    /// [`BackupError`] if the snapshot cannot be written.
+    /// [`BackupError`] if the backup cannot be written.
     pub async fn begin_stale_backup(&self) -> Result<Backup, BackupError> {
         let NodeContext { log, replica, .. } = &self.inner.context;
         if log.is_missing().await {
@@ -252,19 +252,16 @@ impl Node {
             };
             return Ok(self.inner.streamed_backups.add(source).await?);
         }
-        self.take_snapshot().await?;
-        Arc::clone(&self.inner.backups).add_current().await
+        Ok(Arc::clone(&self.inner.backups).add().await?)
     }
 
     /// Like [`Self::begin_backup`], but opens the backup instead of retaining it for download.
     ///
     /// # Errors
-    /// [`BackupError`] if the read barrier fails, or the snapshot cannot be written or verified.
+    /// [`BackupError`] if the read barrier fails, or the backup cannot be written or verified.
     pub async fn open_backup(&self, deadline: Instant) -> Result<OpenBackup, BackupError> {
         self.read_barrier(deadline).await?;
-        let (at, state_hash) = self.inner.snapshotter.take_snapshot_with_hash().await?;
-        let host = self.inner.context.tasks.host();
-        Ok(self.inner.backups.open_snapshot(host, at, state_hash).await?)
+        Ok(Arc::clone(&self.inner.backups).open().await?)
     }
 
     /// Raises the alarm for work that is suspended since a restore, or clears it.

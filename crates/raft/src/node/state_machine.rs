@@ -20,7 +20,7 @@ use quorate_core::failpoint;
 use quorate_core::naming::Registry;
 use quorate_core::store::disk::{Batch, DiskStore};
 use quorate_core::store::{Apply, PreparedProposal, RowChange, State, StateHeader, Store};
-use quorate_core::time::Revision;
+use quorate_core::time::{LogTime, Revision};
 use quorate_core::watch::NotifyQueue;
 use tokio::time::Instant;
 
@@ -372,7 +372,8 @@ impl StateMachine {
     fn builder(&self, force: bool) -> SnapshotFileBuilder {
         let state = force.then(|| self.0.store.snapshot());
         let host = self.0.host.clone();
-        SnapshotFileBuilder { state, snapshots: Arc::clone(&self.0.snapshots), host }
+        let now = self.0.clock.date();
+        SnapshotFileBuilder { state, snapshots: Arc::clone(&self.0.snapshots), host, now }
     }
 
     /// Replaces the state with a verified snapshot, and notifies all affected listeners and
@@ -437,6 +438,7 @@ pub(crate) struct SnapshotFileBuilder {
     state: Option<State>,
     snapshots: Arc<SnapshotDir>,
     host: Host,
+    now: LogTime,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotFileBuilder {
@@ -444,7 +446,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotFileBuilder {
 
     async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         if let Some(state) = self.state.take() {
-            return build(&self.host, Arc::clone(&self.snapshots), state).await;
+            return build(&self.host, Arc::clone(&self.snapshots), state, self.now).await;
         }
         self.snapshots.current().ok_or_else(|| io::Error::other("this node has no snapshot"))
     }
@@ -455,11 +457,12 @@ pub(crate) async fn build(
     host: &Host,
     snapshots: Arc<SnapshotDir>,
     state: State,
+    now: LogTime,
 ) -> Result<RaftSnapshot, io::Error> {
     let inner = host.clone();
     host.run_blocking(move || {
         let (last_log_id, last_membership) = position(&state)?;
-        snapshots.build(&inner, state, SnapshotMeta { last_log_id, last_membership })
+        snapshots.build(&inner, state, SnapshotMeta { last_log_id, last_membership }, now)
     })
     .await?
 }

@@ -7,14 +7,13 @@ pub(crate) mod receiver;
 mod sender;
 pub(crate) mod transfers;
 
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
-use quorate_core::file_io::{read_range, slow_delete};
 use tonic::{Code, Status};
 
 use self::sender::{PutFuture, SnapshotSender};
@@ -67,12 +66,16 @@ impl Prefix {
         Self { bytes: self.bytes + next.len() as u64, checksum }
     }
 
-    /// Extends the length and checksum by reading `file` up to offset `end`, or to the end of the
-    /// file if that comes first. Blocking.
-    fn extended_to(mut self, file: &File, end: u64) -> io::Result<Self> {
+    /// Extends the length and checksum up to offset `end`, or to the end of the data if that comes
+    /// first. `read` gets an offset and a length. Blocking.
+    fn extended_to(
+        mut self,
+        read: impl Fn(u64, usize) -> io::Result<Bytes>,
+        end: u64,
+    ) -> io::Result<Self> {
         while self.bytes < end {
             let remaining = usize::try_from(end - self.bytes).unwrap_or(usize::MAX);
-            let chunk = read_range(file, self.bytes, remaining.min(CHECKSUM_READ_BYTES))?;
+            let chunk = read(self.bytes, remaining.min(CHECKSUM_READ_BYTES))?;
             if chunk.is_empty() {
                 break;
             }
@@ -100,9 +103,8 @@ pub(super) async fn send(
             index,
             header.size_bytes,
         );
-        let path = snapshot.snapshot.path().to_owned();
-        // The open file stays intact until the transfer ends, even if the snapshot is discarded.
-        let file = Arc::new(host.run_blocking(move || slow_delete::open(&path)).await??);
+        let stored = snapshot.snapshot.clone();
+        let file = Arc::new(host.run_blocking(move || stored.open()).await??);
         let mut sender = SnapshotSender::new(&host, file, header.clone(), &hold);
         sender.run(|message| put_chunk(connection, message)).await
     };

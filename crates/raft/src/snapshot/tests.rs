@@ -2,11 +2,16 @@
 
 use std::sync::OnceLock;
 
+use quorate_core::file_io::slow_delete::is_discarded;
 use quorate_core::store::Store;
 use quorate_core::time::Revision;
 
 use super::*;
 use crate::types::StoredMembership;
+
+mod parts;
+
+const NOW: LogTime = LogTime(1_800_000_000_000);
 
 fn at(index: u64) -> (State, SnapshotMeta) {
     let store = Store::default();
@@ -30,7 +35,7 @@ fn startup_reads_only_header_and_verifies_rest_later() {
     let temp_dir = tempfile::tempdir().unwrap();
     let host = Host::default();
     let (state, meta) = at(5);
-    open_dir(temp_dir.path()).build(&host, state.clone(), meta.clone()).unwrap();
+    open_dir(temp_dir.path()).build(&host, state.clone(), meta.clone(), NOW).unwrap();
     let dir = open_dir(temp_dir.path());
     let position = |dir: &SnapshotDir| dir.current().unwrap().meta.last_log_id;
     assert_eq!((position(&dir), dir.verified()), (Some(log_id(1, 5)), None));
@@ -47,7 +52,7 @@ fn startup_reads_only_header_and_verifies_rest_later() {
     assert_eq!(position(&dir), Some(log_id(1, 5)), "startup reads only the header");
     assert!(!dir.verify_newest(&host));
     assert_eq!(dir.verified(), None);
-    dir.build(&host, state, meta).unwrap();
+    dir.build(&host, state, meta, NOW).unwrap();
     assert_eq!((position(&dir), dir.verified()), (Some(log_id(1, 5)), Some(log_id(1, 5))));
     assert!(open_dir(temp_dir.path()).verify_newest(&host));
 }
@@ -59,7 +64,7 @@ fn loaded_snapshot_is_verified_and_corrupt_one_is_not_adopted() {
     let dir = open_dir(temp_dir.path());
     for index in [5, 9] {
         let (state, meta) = at(index);
-        dir.build(&host, state, meta).unwrap();
+        dir.build(&host, state, meta, NOW).unwrap();
     }
     let path = dir.current().unwrap().snapshot.path().to_owned();
     let bytes = fs::read(&path).unwrap();
@@ -81,7 +86,7 @@ fn old_and_temporary_files_are_discarded() {
     };
     for index in [5, 9, 12] {
         let (state, meta) = at(index);
-        dir.build(&Host::default(), state, meta).unwrap();
+        dir.build(&Host::default(), state, meta, NOW).unwrap();
     }
     fs::write(temp_dir.path().join("incoming-3.tmp"), "begun").unwrap();
     let dir = open_dir(temp_dir.path());
@@ -101,7 +106,7 @@ fn late_build_does_not_replace_newer_snapshot() {
     let dir = SnapshotDir::open(temp_dir.path(), Arc::new(OnceLock::from(7))).unwrap();
     for (index, current) in [(5, 5), (9, 9), (7, 9)] {
         let (state, meta) = at(index);
-        dir.build(&Host::default(), state, meta).unwrap();
+        dir.build(&Host::default(), state, meta, NOW).unwrap();
         let newest = dir.current().unwrap().meta.last_log_id;
         assert_eq!(newest, Some(log_id(1, current)), "after {index}");
     }
@@ -115,7 +120,7 @@ fn concurrent_builds_of_one_snapshot_all_succeed() {
     let (state, meta) = at(5);
     std::thread::scope(|scope| {
         for _ in 0..8 {
-            scope.spawn(|| dir.build(&host, state.clone(), meta.clone()).unwrap());
+            scope.spawn(|| dir.build(&host, state.clone(), meta.clone(), NOW).unwrap());
         }
     });
     assert!(open_dir(temp_dir.path()).verify_newest(&host));

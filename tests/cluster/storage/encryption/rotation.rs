@@ -9,7 +9,9 @@ use super::fixtures::{
     KeyFiles, MARKER, REWRITE_TIMEOUT, assert_history_is_readable, files_with_marker,
     publish_markers, rotate, status, wait_until_complete,
 };
-use crate::harness::{Cluster, Key, Options, READY_TIMEOUT, Writers, wait_until, wait_until_eq};
+use crate::harness::{
+    Cluster, Key, Options, READY_TIMEOUT, Writers, cluster_command, wait_until, wait_until_eq,
+};
 use crate::storage::backup::backup;
 
 const SIGABRT: i32 = 6;
@@ -64,8 +66,9 @@ async fn enable_and_rotate(enabling: CrashPoints, rotating: CrashPoints) {
     publish_markers(cluster.client(0)).await;
     let keys = KeyFiles::assign(&mut cluster, &[1, 2]);
     backup(&cluster, 0, &keys.dir().join("backup")).await.expect_success();
+    cluster_command(cluster.client(0), &["snapshot"]).await.expect_success();
     assert_eq!(status(cluster.client(0)).await.unwrap()["activeKey"], json!(null));
-    for name in [".seg", ".snap", "store/history", "store/db"] {
+    for name in [".seg", ".snap", ".part", "store/history", "store/db"] {
         // The search must find the marker in every type of file while encryption is off.
         wait_until_eq(true, async || {
             files_with_marker(&cluster).iter().any(|it| it.ends_with(name))

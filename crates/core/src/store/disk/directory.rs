@@ -19,7 +19,7 @@ const MAX_OPEN_ATTEMPTS: usize = 3;
 pub(super) const TRUNCATE_STEP_BYTES: u64 = 32 * 1024 * 1024;
 
 /// Returns the sibling path formed by appending `suffix` to `dir`.
-pub(super) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
+pub(in crate::store) fn sibling(dir: &Path, suffix: &str) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_os_string();
     name.push(suffix);
     dir.with_file_name(name)

@@ -14,7 +14,7 @@ const LAST: u8 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockHeader {
     pub(super) length: usize,
-    crc: u32,
+    pub(super) crc: u32,
     pub(super) flags: u8,
 }
 

@@ -42,4 +42,8 @@ pub enum SnapshotCorruption {
     FileHash,
     #[error("unexpected data after the trailer")]
     TrailingData,
+    #[error("invalid index of history parts")]
+    InvalidIndex,
+    #[error("the data is not what the snapshot's index lists")]
+    UnlistedSection,
 }

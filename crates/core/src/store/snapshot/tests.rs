@@ -7,8 +7,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
-    BLOCK_BYTES, END_MAGIC, MAX_ROW_BYTES, SnapshotFileError, finish_rename, fuzz_block, read,
-    read_header, verify, write, write_reusing,
+    BLOCK_BYTES, END_MAGIC, MAX_ROW_BYTES, SnapshotFileError, SnapshotTarget, finish_rename,
+    fuzz_block, read, read_header, verify, write, write_complete,
 };
 use crate::command::{Command, SetNamespace};
 use crate::encryption::Keys;
@@ -57,7 +57,12 @@ fn state_is_released_before_its_history_is_written() {
         references.push(namespace.strong_count());
         Ok(())
     };
-    write_reusing(state, 1, &path, &Keys::default(), None, throttle).unwrap();
+    write_complete(
+        state,
+        SnapshotTarget { path: &path, cluster_id: 1, keys: &Keys::default(), previous: None },
+        throttle,
+    )
+    .unwrap();
     assert_eq!(references.first(), Some(&0));
 }
 

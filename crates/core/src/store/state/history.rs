@@ -111,7 +111,7 @@ impl HistoryIndex {
         self.by_id.len()
     }
 
-    pub(super) fn get(&self, id: u64) -> Option<&Arc<HistoryEntry>> {
+    pub(in crate::store) fn get(&self, id: u64) -> Option<&Arc<HistoryEntry>> {
         self.by_id.get(id)
     }
 
@@ -125,7 +125,7 @@ impl HistoryIndex {
     }
 
     /// Iterates over the entries starting at `id`, oldest first.
-    pub(in crate::store) fn from(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
+    pub(super) fn from(&self, id: u64) -> impl Iterator<Item = &Arc<HistoryEntry>> {
         self.by_id.values_from(id)
     }
 
@@ -174,7 +174,7 @@ impl HistoryIndex {
     }
 
     /// Returns the size of all entries in bytes.
-    pub(super) const fn size(&self, measure: HistoryMeasure) -> u64 {
+    pub(in crate::store) const fn size(&self, measure: HistoryMeasure) -> u64 {
         match measure {
             HistoryMeasure::Stored => self.bytes,
             HistoryMeasure::Applied => self.apply_bytes,

@@ -18,6 +18,13 @@ const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a snapshot waits for the on-disk store, which may be rebuilding.
 const STORE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What happens to a snapshot that already includes the last applied entry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Existing {
+    KeepIfIntact,
+    Replace,
+}
+
 /// The builder of this node's snapshots.
 pub(crate) struct Snapshotter {
     raft: Raft,
@@ -45,9 +52,8 @@ impl Snapshotter {
     /// it is damaged. Raft would otherwise send the same file until the next snapshot is due.
     pub(crate) async fn repair_snapshots(self: Arc<Self>) {
         let snapshots = &self.replica.snapshots;
-        let current = snapshots.current().and_then(|current| current.meta.last_log_id);
         // Startup reads only the header, unless it loads the state from the snapshot.
-        if snapshots.verified() < current {
+        if snapshots.verified() < snapshots.current_id() {
             self.replace_if_damaged().await;
         }
         loop {
@@ -65,15 +71,15 @@ impl Snapshotter {
         }
     }
 
-    /// Returns whether the current snapshot's file has been deleted or moved.
+    /// Returns whether a file of the current snapshot has been deleted or moved.
     pub(super) async fn is_file_missing(&self) -> bool {
         let host = self.tasks.host();
         let Some(current) = self.replica.snapshots.current().filter(|_| !host.is_simulated())
         else {
             return false;
         };
-        let exists = host.run_blocking(move || current.snapshot.path().try_exists()).await;
-        matches!(exists, Ok(Ok(false)))
+        let lacks_file = host.run_blocking(move || current.snapshot.lacks_file()).await;
+        matches!(lacks_file, Ok(true))
     }
 
     /// Reads the whole current snapshot, and returns whether it is corrupt or missing.
@@ -90,11 +96,39 @@ impl Snapshotter {
     /// # Errors
     /// Fails without side effects if nothing has been applied or the file cannot be written.
     pub(crate) async fn take_snapshot(&self) -> io::Result<LogIndex> {
-        Ok(self.take_snapshot_with_hash().await?.0.index)
+        self.snapshot(Existing::KeepIfIntact).await
     }
 
-    /// Like [`Self::take_snapshot`], but returns the snapshot's log ID and the hash of its state.
-    pub(crate) async fn take_snapshot_with_hash(&self) -> io::Result<(LogId, [u8; 16])> {
+    /// Rewrites the current snapshot's overdue parts, and discards an older snapshot that has one.
+    /// `previous` is the current snapshot's log ID after the previous call. If it has changed, the next
+    /// snapshot is likely to replace the older one anyway.
+    pub(super) async fn expire_parts(&self, previous: Option<LogId>) -> io::Result<()> {
+        let Some(current) = self.replica.snapshots.current_id() else { return Ok(()) };
+        let replica = Arc::clone(&self.replica);
+        let check = move || {
+            replica.snapshots.retry_pruning();
+            replica.snapshots.overdue(&replica.store.snapshot(), replica.clock.date())
+        };
+        let overdue = self.tasks.host().run_blocking(check).await??;
+        if overdue.contains(&current) {
+            self.snapshot(Existing::Replace).await?;
+        }
+        if previous == Some(current) && overdue.iter().any(|id| *id < current) {
+            self.discard_superseded().await?;
+        }
+        Ok(())
+    }
+
+    /// Discards all older snapshots with their parts, once the current one has proved to be intact.
+    pub(crate) async fn discard_superseded(&self) -> io::Result<()> {
+        if self.is_damaged().await {
+            self.take_snapshot().await?;
+        }
+        let snapshots = Arc::clone(&self.replica.snapshots);
+        self.tasks.host().run_blocking(move || snapshots.discard_superseded()).await?
+    }
+
+    async fn snapshot(&self, existing: Existing) -> io::Result<LogIndex> {
         let _one_at_a_time = self.lock.lock().await;
         if self.log.is_missing().await {
             return Err(io::Error::other("cannot take a snapshot: the Raft log is missing"));
@@ -106,29 +140,25 @@ impl Snapshotter {
                 "cannot take a snapshot: no log entry has been applied yet",
             ));
         };
-        let state_hash = state.hash();
-        // Without new entries, the caller gets the existing file, which may be old.
-        if self.replica.snapshots.verified() < Some(at) || self.is_damaged().await {
-            // A store that is behind the newest snapshot is rebuilt after a crash. That is slow but
-            // safe, so the result does not matter.
-            drop(timeout(STORE_SYNC_TIMEOUT, self.replica.disk.sync()).await);
-            build(self.tasks.host(), Arc::clone(&self.replica.snapshots), state).await?;
-            self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
-            // Wait until Raft has registered the snapshot, which it does asynchronously, so that
-            // the caller sees it in the node's status.
-            let is_registered = |metrics: &openraft::RaftMetrics<_>| metrics.snapshot >= Some(at);
-            let registered = self
-                .raft
-                .wait(Some(SNAPSHOT_REGISTER_TIMEOUT))
-                .metrics(is_registered, "snapshot")
-                .await;
-            if registered.is_err() {
-                tracing::warn!(
-                    index = at.index,
-                    "timed out waiting for Raft to register the snapshot"
-                );
-            }
+        let snapshots = Arc::clone(&self.replica.snapshots);
+        let is_outdated = existing == Existing::Replace
+            || snapshots.verified() < Some(at)
+            || snapshots.failures().count > 0;
+        if !is_outdated && !self.is_damaged().await {
+            return Ok(at.index);
         }
-        Ok((at, state_hash))
+        // A store that is behind the newest snapshot is rebuilt after a crash. That is slow but
+        // safe, so the result does not matter.
+        drop(timeout(STORE_SYNC_TIMEOUT, self.replica.disk.sync()).await);
+        build(self.tasks.host(), snapshots, state, self.replica.clock.date()).await?;
+        self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
+        // Wait until Raft has registered the snapshot, which it does asynchronously, so that the
+        // caller sees it in the node's status.
+        let is_registered = |metrics: &openraft::RaftMetrics<_>| metrics.snapshot >= Some(at);
+        let wait = self.raft.wait(Some(SNAPSHOT_REGISTER_TIMEOUT));
+        if wait.metrics(is_registered, "snapshot").await.is_err() {
+            tracing::warn!(index = at.index, "timed out waiting for Raft to register the snapshot");
+        }
+        Ok(at.index)
     }
 }

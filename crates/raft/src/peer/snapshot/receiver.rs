@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_core::failpoint;
+use quorate_core::file_io::read_range;
 use quorate_core::file_io::slow_delete::discard;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -106,7 +107,8 @@ impl Partial {
     fn open(path: &Path) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        let received = Prefix::default().extended_to(&file, u64::MAX)?;
+        let received =
+            Prefix::default().extended_to(|at, length| read_range(&file, at, length), u64::MAX)?;
         Ok(Self { file, received, term: 0 })
     }
 

@@ -1,13 +1,11 @@
 //! The sending side of a snapshot transfer. It sends one chunk at a time, from the offset that the
 //! peer reports.
 
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use quorate_core::file_io::read_range;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
@@ -16,6 +14,7 @@ use super::transfers::{LogRetentionGuard, STALL_TIMEOUT};
 use crate::host::Host;
 use crate::peer::codec::vote_from_wire;
 use crate::peer::generated;
+use crate::snapshot::file::OpenSnapshot;
 use crate::types::Vote;
 
 /// The peer's pending response to one chunk.
@@ -43,7 +42,7 @@ const MAX_FULL_PAUSE: Duration = Duration::from_secs(30);
 /// The state of one outgoing transfer.
 pub(super) struct SnapshotSender<'a> {
     host: &'a Host,
-    file: Arc<File>,
+    file: Arc<OpenSnapshot>,
     header: generated::SnapshotHead,
     hold: &'a LogRetentionGuard,
     /// The length and checksum of the bytes of this snapshot that the receiver is believed to have.
@@ -58,7 +57,7 @@ pub(super) struct SnapshotSender<'a> {
 impl<'a> SnapshotSender<'a> {
     pub(super) fn new(
         host: &'a Host,
-        file: Arc<File>,
+        file: Arc<OpenSnapshot>,
         header: generated::SnapshotHead,
         hold: &'a LogRetentionGuard,
     ) -> Self {
@@ -162,7 +161,7 @@ impl<'a> SnapshotSender<'a> {
         let peer_prefix = self.peer_prefix;
         let remaining = self.header.size_bytes.saturating_sub(peer_prefix.bytes);
         let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(self.chunk_bytes);
-        let read = self.host.run_blocking(move || read_range(&file, peer_prefix.bytes, length));
+        let read = self.host.run_blocking(move || file.read(peer_prefix.bytes, length));
         let bytes = read.await??;
         // The peer would wait for the missing end. A check before the transfer is not sufficient,
         // because the file stays open while the peer is down.
@@ -189,8 +188,9 @@ impl<'a> SnapshotSender<'a> {
                 self.peer_prefix
             };
             let file = Arc::clone(&self.file);
-            let own =
-                self.host.run_blocking(move || known.extended_to(&file, response.bytes)).await??;
+            let extend =
+                move || known.extended_to(|at, bytes| file.read(at, bytes), response.bytes);
+            let own = self.host.run_blocking(extend).await??;
             own == response
         };
         if !self.is_confirmed && is_same && response.bytes > 0 {

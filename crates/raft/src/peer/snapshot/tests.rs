@@ -1,19 +1,20 @@
 //! Tests of the snapshot sender and receiver over a slow, unreliable link.
 
+use std::fs::File;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
 use quorate_core::command::{
     Cause, Command, ConfigMetadata, Presence, Proposal, ProposalId, Publish, WriteSource,
 };
 use quorate_core::content::{ContentType, Md5};
+use quorate_core::file_io::slow_delete;
 use quorate_core::key::{DataId, Group, GroupKey, NamespaceId};
 use quorate_core::store::Store;
-use quorate_core::time::{Revision, Timestamp};
+use quorate_core::time::{LogTime, Revision, Timestamp};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
@@ -62,7 +63,7 @@ fn snapshot(dir: &SnapshotDir, index: u64) -> RaftSnapshot {
     store.apply().set_applied(1, index, Revision(index + 1));
     let last_log_id = Some(log_id(1, index));
     let meta = SnapshotMeta { last_log_id, last_membership: Default::default() };
-    dir.build(&Host::default(), store.snapshot(), meta).unwrap()
+    dir.build(&Host::default(), store.snapshot(), meta, LogTime(0)).unwrap()
 }
 
 fn directory() -> (TempDir, Arc<SnapshotDir>) {
@@ -142,7 +143,7 @@ impl Peer {
         faults: fn(u64) -> [bool; 2],
     ) -> Result<Vote, Status> {
         let host = Host::default();
-        let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
+        let file = Arc::new(snapshot.snapshot.open().unwrap());
         let header = header_to_wire(&vote(), snapshot);
         let hold = SnapshotTransfers::default().begin(2, 1, 1);
         let mut sender = SnapshotSender::new(&host, file, header, &hold);
@@ -314,7 +315,7 @@ async fn sender_resumes_within_a_second_after_disk_is_freed() {
     let peer = Peer::new(Duration::ZERO);
     let host = Host::default();
     let hold = SnapshotTransfers::default().begin(2, 1, 1);
-    let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
+    let file = Arc::new(snapshot.snapshot.open().unwrap());
     let mut sender = SnapshotSender::new(&host, file, header_to_wire(&vote(), &snapshot), &hold);
     let freed = Instant::now() + Duration::from_secs(8);
     let sent = sender.run(|message| {
@@ -333,7 +334,7 @@ async fn chunk_sizes(latency: Duration, bytes_per_second: u32) -> Vec<u32> {
     let snapshot = snapshot(&leader, 5);
     let peer = Peer::new(latency);
     let host = Host::default();
-    let file = Arc::new(File::open(snapshot.snapshot.path()).unwrap());
+    let file = Arc::new(snapshot.snapshot.open().unwrap());
     let hold = SnapshotTransfers::default().begin(2, 1, 1);
     let mut sizes = Vec::new();
     let mut sender = SnapshotSender::new(&host, file, header_to_wire(&vote(), &snapshot), &hold);

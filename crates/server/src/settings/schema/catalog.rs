@@ -471,7 +471,7 @@ settings! {
         "snapshot_every_bytes" "snapshot-every-bytes" "QUORATE_SNAPSHOT_EVERY_BYTES" "SIZE"
             "256MiB"
             "Log growth that triggers a snapshot. A smaller value shortens startup and saves disk \
-             space, but each snapshot writes the whole state.";
+             space, but each snapshot writes all current data.";
         "snapshot_every_seconds" "snapshot-every-seconds" "QUORATE_SNAPSHOT_EVERY_SECONDS" "DURATION"
             "1h"
             "Interval between snapshots, if anything was written."

@@ -158,6 +158,13 @@ impl RecordLocation {
         }
     }
 
+    /// Overwrites the record's checksum.
+    #[cfg(test)]
+    pub(in crate::store) fn damage(&self) {
+        std::os::unix::fs::FileExt::write_all_at(&self.file.file, b"oops", self.offset.into())
+            .unwrap();
+    }
+
     pub(super) fn end(&self) -> u64 {
         u64::from(self.offset) + u64::from(self.bytes)
     }

@@ -373,3 +373,96 @@ for (const { name, store, read, place, open, scope = form, save = saveWith("Save
     await close();
   });
 }
+
+/** Opens a form, and enters the inputs, by label. */
+async function openEdited(place, open, inputs) {
+  const opened = await world.enter(place);
+  await open(opened.page);
+  for (const [label, input] of Object.entries(inputs)) await enter(field(form(opened.page), label), input);
+  return { ...opened, dialog: form(opened.page) };
+}
+const editNamespace = (id, inputs) =>
+  openEdited("/console/namespaces", (page) => button(row(page, id), "Edit").click(), inputs);
+const endpointRow = (page, name) => row(page.getByRole("region", { name: "Endpoints" }), name);
+const editEndpoint = (name, inputs) =>
+  openEdited("/console/integrations", (page) => button(endpointRow(page, name), "Edit").click(), inputs);
+const editWebhook = (name, inputs) => openEdited("/console/integrations", (page) => selectAction(page, name, "Edit"), inputs);
+const receiverUrl = (path) => `http://127.0.0.1:${server.ports[0]}/${path}`;
+
+test("namespace: a concurrent edit of the other field is kept", async () => {
+  const path = "/v3/console/core/namespace";
+  for (const [namespaceId, label, theirs, expected] of [
+    ["renamed", "Description", { namespaceName: "Theirs", namespaceDesc: "" }, ["Theirs", "Mine"]],
+    ["described", "Name", { namespaceName: "described", namespaceDesc: "Theirs" }, ["Mine", "Theirs"]],
+  ]) {
+    await createNamespace(server, namespaceId);
+    const { dialog, close } = await editNamespace(namespaceId, { [label]: "Mine" });
+    await server.request("PUT", path, { namespaceId, ...theirs });
+    await submit(dialog, "Save");
+    const { data } = JSON.parse(await server.request("GET", path, { namespaceId }));
+    assert.deepEqual([data.namespaceShowName, data.namespaceDesc], expected);
+    await close();
+  }
+});
+
+test("endpoint: a concurrent edit of other fields is kept", async () => {
+  const stored = { url: receiverUrl("old"), namespaces: "pub*" };
+  const secrets = { authorization: "Bearer theirs", headers: { "X-Team": "a" } };
+  for (const [name, inputs, theirs, mine] of [
+    ["moved", { Namespaces: "*" }, { url: receiverUrl("new?token=private"), ...secrets }, { namespaces: "*" }],
+    ["widened", { URL: receiverUrl("mine") }, { namespaces: "*" }, { url: receiverUrl("mine") }],
+  ]) {
+    await put(`endpoints/${name}`, stored);
+    const { dialog, close } = await editEndpoint(name, inputs);
+    await put(`endpoints/${name}`, { ...stored, ...theirs });
+    const expected = { ...(await get(`endpoints/${name}`)), ...mine };
+    await submit(dialog, "Save");
+    assert.deepEqual(await get(`endpoints/${name}`), expected);
+    await close();
+  }
+});
+
+test("endpoint: one user's headers are not combined with another user's URL", async () => {
+  const stored = { url: receiverUrl("old"), namespaces: "*" };
+  for (const [name, inputs, theirs] of [
+    ["redirected", { "Authorization header (optional)": "Bearer mine" }, { url: receiverUrl("theirs") }],
+    ["secured", { URL: receiverUrl("mine") }, { authorization: "Bearer theirs" }],
+  ]) {
+    await put(`endpoints/${name}`, stored);
+    const { dialog, close } = await editEndpoint(name, inputs);
+    await put(`endpoints/${name}`, { ...stored, ...theirs });
+    const expected = await get(`endpoints/${name}`);
+    await button(dialog, "Save").click();
+    await dialog.getByText(`Nothing was saved, because another user changed ${name}`).waitFor();
+    assert.deepEqual(await get(`endpoints/${name}`), expected);
+    await close();
+  }
+});
+
+test("webhook: a concurrent edit of other fields is kept", async () => {
+  await storeIntegration("third");
+  await put("endpoints/spare", { url: receiverUrl("spare"), namespaces: "*" });
+  const { dialog, close } = await editWebhook("third-hook", { Group: "MINE" });
+  const theirs = { endpoint: "spare", format: "slack", types: ["service.down"], namespace: "pub*", dataId: "*.json" };
+  await put("webhooks/third-hook", { ...theirs, group: "G*" });
+  const expected = { ...(await readIntegration("third")).webhook, group: "MINE" };
+  await submit(dialog, "Save");
+  assert.deepEqual((await readIntegration("third")).webhook, expected);
+  await close();
+});
+
+test("saving reports a concurrent deletion, and does not recreate the record", async () => {
+  await createNamespace(server, "gone");
+  await storeIntegration("gone");
+  for (const [edit, name, path, params] of [
+    [editNamespace, "gone", "/v3/console/core/namespace", { namespaceId: "gone" }],
+    [editWebhook, "gone-hook", "/quorate/v1/webhooks/gone-hook"],
+    [editEndpoint, "gone", "/quorate/v1/endpoints/gone"],
+  ]) {
+    const { dialog, close } = await edit(name, {});
+    await server.request("DELETE", path, params);
+    await button(dialog, "Save").click();
+    await dialog.getByText("does not exist.").waitFor();
+    await close();
+  }
+});

@@ -60,6 +60,11 @@ export async function getIntegrations(signal?: AbortSignal): Promise<Integration
   return { endpoints, webhooks };
 }
 
+export const getEndpoint = (name: string): Promise<Endpoint> =>
+  requestJson("GET", "/quorate/v1/endpoints/{name}", { path: { name } });
+
+export const getWebhook = (name: string): Promise<Webhook> => requestJson("GET", WEBHOOK, { path: { name } });
+
 export type EndpointSettings = Sent<Schemas["EndpointDefinition"]>;
 
 export async function saveEndpoint<Settings extends EndpointSettings>(

@@ -11,6 +11,10 @@ export const INTEGRATIONS = {
     "最多 64 个字符，只能包含字母、数字和 . _ -，且以字母或数字开头。",
   ],
   integrationSaved: ["Saved {name}.", "已保存 {name}。"],
+  integrationChanged: [
+    "Nothing was saved, because another user changed {name} in a way that affects its credentials. Close the dialog and review it.",
+    "其他用户对 {name} 的修改会影响其凭据，未保存任何内容。请关闭对话框并重新确认。",
+  ],
   integrationDeleted: ["Deleted {name}.", "已删除 {name}。"],
   secretUnreadable: ["Secret must be set again", "需重新设置密钥"],
 

@@ -34,6 +34,7 @@ import { writeAction, WriteButton } from "../../components/write_controls.tsx";
 import { qualifiedName } from "../../selection.ts";
 import { navigate, href, namespace, PUBLIC } from "../../router.ts";
 import { formatNumber, t } from "../../i18n.ts";
+import { changedSide } from "../../merge/conflict.ts";
 import { can } from "../../permissions.ts";
 import { RolloutsUnchecked, ServerWarnings } from "../config/findings.tsx";
 import { FreezeDialog } from "../policy/freeze.tsx";
@@ -58,6 +59,18 @@ function namespaceIdError(id: string): string | undefined {
   return /^[\w-]*$/.test(id) ? lengthError(id, MAX_ID_LENGTH) : t("namespaceIdRule");
 }
 
+/** Saves the fields that differ from `opened`. The route replaces both, so the others get their latest values. */
+async function saveEdits(opened: Namespace, name: string, description: string): Promise<void> {
+  const latest = (await listNamespaces()).find((it) => it.id === opened.id);
+  // As in Nacos, editing a missing namespace would succeed.
+  if (latest === undefined) throw new Error(t("errorNamespaceNotFound"));
+  await editNamespace(
+    opened.id,
+    changedSide(opened.name, name, latest.name),
+    changedSide(opened.description, description, latest.description),
+  );
+}
+
 function NamespaceDialog({ target, onDone, onClose }: NamespaceDialogProps): JSX.Element {
   const [id, setId] = useState(target?.id ?? "");
   const [name, setName] = useState(target?.name ?? "");
@@ -73,7 +86,7 @@ function NamespaceDialog({ target, onDone, onClose }: NamespaceDialogProps): JSX
   };
   const save = async () => {
     if (target === undefined) await createNamespace(id.trim(), name.trim(), description).catch(explain);
-    else await editNamespace(target.id, name === target.name ? name : name.trim(), description);
+    else await saveEdits(target, name === target.name ? name : name.trim(), description);
     showToast(t(target === undefined ? "namespaceCreated" : "namespaceSaved", { name: name.trim() }));
     onDone();
   };

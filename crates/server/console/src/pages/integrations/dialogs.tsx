@@ -27,6 +27,7 @@ import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { me } from "../../permissions.ts";
 import { useSecretFlow } from "../access/secret.tsx";
+import { rebaseEndpoint, rebaseWebhook } from "./edits.ts";
 
 /** The server's rule for names. */
 const NAME = /^[A-Za-z0-9][\w.-]{0,63}$/;
@@ -103,14 +104,15 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
   const { errorOf, explain } = useNamedRejection({ url, authorization, headers: headerLines });
   const save = async () => {
     const header = keepAuthorization ? undefined : authorization.trim() || undefined;
-    await saveEndpoint(name, {
+    const form = {
       url: url.trim(),
       namespaces: namespaces.trim(),
       authorization: header,
       keepAuthorization,
       headers: headers ?? {},
       keepHeaders,
-    }).catch(explain);
+    };
+    await saveEndpoint(name, item ? await rebaseEndpoint(item, form) : form).catch(explain);
     showToast(t("integrationSaved", { name }));
   };
   return (
@@ -206,13 +208,8 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
   };
   const { errorOf, explain } = useNamedRejection({ secret: botSecret, namespace: `${endpoint} ${keys.namespace}` });
   const save = async () => {
-    const secret = await saveWebhook(name, {
-      endpoint,
-      format,
-      types,
-      ...keys,
-      secret: (hasBotSecret && botSecret.trim()) || undefined,
-    }).catch(explain);
+    const form = { endpoint, format, types, ...keys, secret: (hasBotSecret && botSecret.trim()) || undefined };
+    const secret = await saveWebhook(name, item ? await rebaseWebhook(item, form) : form).catch(explain);
     if (secret) showSecret(secretOf(name, secret));
     else showToast(t("integrationSaved", { name }));
   };

@@ -1,4 +1,4 @@
-// A promotion and a restore say what happens to a gray release, and restart none unless the user asks for it.
+// A promotion, a restore and a revert say what happens to a gray release, and restart none unless the user asks for it.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -69,6 +69,61 @@ test("a restore that reverts a rollout leaves a gray release stopped", async () 
   await dialog.getByLabel(RESTART).waitFor();
   await confirm(dialog, "Restore");
   assert.equal(await served("guarded", "app.yaml"), "a: regular\n");
+  await close();
+});
+
+/** Completes a rollout with the changes, and opens the confirmation of its revert. */
+async function openRevert(namespace, request, approver) {
+  const { id } = await postJson(server, "/quorate/v1/rollouts", request);
+  const read = async () => JSON.parse(await server.request("GET", `/quorate/v1/rollouts/${id}`));
+  if (approver) await postAs(server, approver, `/quorate/v1/rollouts/${id}/approve`, {});
+  if (request.strategy) await until("the promotion", () => postJson(server, `/quorate/v1/rollouts/${id}/promote`, {}));
+  await until("the completion", async () => (await read()).state === "completed");
+  const opened = await world.enter(`/console/rollout?ns=${namespace}&rollout=${id}`);
+  await button(opened.page, "Revert").click();
+  return { ...opened, dialog: opened.page.getByRole("dialog"), read };
+}
+
+for (const [namespace, isProtected, restarts] of [
+  ["open-stopped", false, false],
+  ["open-restarted", false, true],
+  ["protected-stopped", true, false],
+]) {
+  test(`a rollout's revert restarts a gray release only on request (${namespace})`, async () => {
+    await createNamespace(server, namespace);
+    await publishWithGray(namespace, "app.yaml");
+    if (isProtected) {
+      await createUser(server, "approver", { "*:*:config/*": "vr" });
+      const policy = JSON.stringify({ rules: [{ group: "DEFAULT_GROUP", approvals: 1 }] });
+      await server.publish("policy.json", policy, { namespaceId: namespace, groupName: "QUORATE", type: "json" });
+    }
+    const changes = [removal(namespace, "app.yaml")];
+    const { dialog, read, close } = await openRevert(namespace, { changes }, isProtected && "approver");
+    assert.equal(await dialog.getByLabel(RESTART).isChecked(), false);
+    if (restarts) await dialog.getByLabel(RESTART).check();
+    const isMarked = isProtected || restarts;
+    assert.equal(await dialog.getByText("will still show as completed").count(), isMarked ? 0 : 1);
+    await confirm(dialog, "Revert");
+    assert.equal(await served(namespace, "app.yaml"), restarts ? "a: gray\n" : "a: regular\n");
+    assert.equal((await read()).reverted !== null, isMarked);
+    await close();
+  });
+}
+
+test("a revert that no rollback can replace waits until the user accepts the restart", async () => {
+  const namespace = "staged";
+  await createNamespace(server, namespace);
+  await publishWithGray(namespace, "app.yaml");
+  await publish(namespace, "updated.yaml", "a: 1\n");
+  const write = (dataId) => ({ publish: { namespace, group: "DEFAULT_GROUP", dataId, content: "a: 2\n" } });
+  const changes = [removal(namespace, "app.yaml"), write("updated.yaml"), write("created.yaml")];
+  const strategy = { steps: [{ count: 1, bake: "1h" }, { percent: 100, bake: "1h" }] };
+  const { dialog, close } = await openRevert(namespace, { changes, strategy });
+  await dialog.getByText("cannot be reverted without restarting").waitFor();
+  assert.ok(await button(dialog, "Revert").isDisabled());
+  await dialog.getByLabel("Also restart the gray releases: app.yaml (beta)").check();
+  await confirm(dialog, "Revert");
+  assert.equal(await world.live("created.yaml", { namespaceId: namespace }), null);
   await close();
 });
 

@@ -16,6 +16,7 @@ import { WriteButton } from "../../components/write_controls.tsx";
 import { t } from "../../i18n.ts";
 import { isValidNote, noteError } from "../config/note_field.tsx";
 import { changeSummary, rolloutName } from "./labels.tsx";
+import { useGrayChoice } from "./revert.tsx";
 import { expiryText, waitText } from "./status.tsx";
 
 /** Before the start, `abort` cancels the rollout, and `resume` waives the first check of the external gates. */
@@ -70,29 +71,37 @@ interface ConfirmationProps {
   rollout: Rollout;
   choice: Confirmed;
   onConfirm: (reason: string, skipsSteps: boolean) => Promise<void>;
+  onChanged: () => void;
   onClose: () => void;
 }
 
-function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps): JSX.Element {
+function Confirmation({ rollout, choice, onConfirm, onChanged, onClose }: ConfirmationProps): JSX.Element {
   const [reason, setReason] = useState("");
   const [skipsSteps, setSkipsSteps] = useState(false);
   // The page keeps polling the rollout while the dialog is open.
   const isOffered = offeredChoices(rollout).has(choice);
   const effect = choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`);
+  const gray = useGrayChoice(rollout, choice === "revert" && isOffered);
+  const confirm = async () => {
+    if (gray.rollBackInstead === undefined) return await onConfirm(reason.trim(), skipsSteps);
+    await gray.rollBackInstead(reason.trim()).finally(onChanged);
+    showToast(t("rolloutDone_revert", { name: rolloutName(rollout.id) }));
+  };
   return (
     <ConfirmDialog
       title={t(`confirm_${choice}`, { id: String(rollout.id) })}
       action={t(`rolloutAction_${choice}`)}
       facts={[namespaceFact(rollout.namespace), { label: t("dataId"), value: changeSummary(rollout), isCode: true }]}
       isDangerous={choice !== "approve" && choice !== "promote" && choice !== "waive"}
-      isReady={isOffered && isValidNote(reason)}
-      onDone={() => onConfirm(reason.trim(), skipsSteps)}
+      isReady={isOffered && gray.isReady && isValidNote(reason)}
+      onDone={confirm}
       onClose={onClose}
     >
       {choice === "approve" && rollout.rolledBackBefore !== undefined && (
         <Alert tone="warn">{t("rolledBackBefore", { id: String(rollout.rolledBackBefore) })}</Alert>
       )}
       <p>{isOffered ? effect : t("actionOutdated")}</p>
+      {gray.fields}
       {choice === "approve" && rollout.strategy.steps.length > 0 && (
         <Checkbox label={t("approveWithoutSteps")} isChecked={skipsSteps} onChange={setSkipsSteps} />
       )}
@@ -135,6 +144,7 @@ export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onCha
           rollout={rollout}
           choice={confirming}
           onConfirm={(reason, skipsSteps) => perform(confirming, reason, skipsSteps)}
+          onChanged={onChanged}
           onClose={() => setConfirming(undefined)}
         />
       )}

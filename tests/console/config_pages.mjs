@@ -27,6 +27,9 @@ export async function reviewEdit(page, id, content) {
   return review(page);
 }
 
+/** Resolves the only conflict in a dialog with the user's own change. */
+export const keepMine = (dialog) => dialog.getByLabel("Keep your change").check();
+
 /** Clicks a dialog's button and waits until the dialog closes. */
 export async function confirm(dialog, name) {
   await button(dialog, name).click();

@@ -155,6 +155,7 @@ test("multiple drafts are published atomically", async () => {
   await dialog.getByText("two.txt changed during your review").waitFor();
   assert.equal((await world.live("one.txt")).content, "old");
   await dialog.getByRole("group", { name: "Line 1" }).getByText("theirs").waitFor();
+  await dialog.getByLabel("Keep your change").check();
   await dialog.getByRole("button", { name: "Overwrite" }).click();
   await dialog.waitFor({ state: "detached" });
   const contents = await Promise.all(["one.txt", "two.txt"].map((id) => world.live(id)));

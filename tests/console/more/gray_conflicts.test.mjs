@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { listen } from "../client.mjs";
-import { button, configUrl, confirm, reviewEdit, tab } from "../config_pages.mjs";
+import { button, configUrl, confirm, keepMine, reviewEdit, tab } from "../config_pages.mjs";
 import { startFixture, editor, review, write } from "../user_actions.mjs";
 
 let world;
@@ -67,6 +67,7 @@ test("a promotion over changes that the history has lost must be forced", async 
   await page.getByText("that the history no longer has").waitFor();
   assert.equal((await world.live("lost.txt")).content, "version 100");
   await button(page, "Publish anyway").click();
+  await keepMine(dialog);
   await confirm(dialog, "Overwrite");
   await clients[1].has("gray");
   await end();

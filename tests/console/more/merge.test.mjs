@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { accessibilityViolations } from "../browser.mjs";
-import { button, configUrl, confirm, isDestructive, navigateTo, reviewEdit } from "../config_pages.mjs";
+import { button, configUrl, confirm, isDestructive, keepMine, navigateTo, reviewEdit } from "../config_pages.mjs";
 import { startFixture, editor, review, write } from "../user_actions.mjs";
 
 let world;
@@ -60,6 +60,7 @@ test("publishing keeps the other user's changes, line endings and BOM", async ()
   for (const [id, [base, mine, theirs, action, expected]] of Object.entries(MERGES)) {
     const dialog = await reviewAgainst(page, id, { base, mine, theirs });
     await dialog.getByText("nacos published a newer version").waitFor();
+    if (action === "Overwrite") await keepMine(dialog);
     await confirm(dialog, action);
     assert.equal(await contentOf(id), expected, id);
   }
@@ -73,11 +74,11 @@ test("overlapping edits show each author's change and can be resolved separately
   const conflict = (line) => dialog.getByRole("group", { name: `Line ${line}` });
   await conflict(1).locator("div", { hasText: "Keep the change by nacos" }).getByText("a=theirs").waitFor();
   await conflict(1).locator("div", { hasText: "Keep your change" }).getByText("a=mine").waitFor();
-  assert.ok(await isDestructive(button(dialog, "Overwrite")));
   assert.deepEqual(await accessibilityViolations(page), []);
   for (const line of [1, 3]) await conflict(line).getByLabel("Keep the change by nacos").check();
   await button(dialog, "Publish").waitFor();
-  await conflict(3).getByLabel("Keep your change").check();
+  await keepMine(conflict(3));
+  assert.ok(await isDestructive(button(dialog, "Overwrite")));
   await dialog.getByLabel("Note (optional)").fill("resolved");
   // Another change arrives while the dialog is open. The choices and the note are kept.
   await server.publish("overlap", "a=theirs\nb=3\nc=theirs\n", { type: "text" });
@@ -96,7 +97,8 @@ test("editing a merged result keeps the Overwrite label and merges later changes
     mine: "a=mine\nb=1\n",
     theirs: "a=2\nb=2\n",
   });
-  await editor(dialog, "edited").last().getByText("a=mine").click();
+  await keepMine(dialog);
+  await dialog.locator(".cm-content:not([aria-readonly])").getByText("a=mine").click();
   await page.keyboard.press("End");
   await page.keyboard.type(" too");
   await confirm(dialog, "Cancel");
@@ -121,6 +123,7 @@ test("metadata is merged by field, and tags as a set", async () => {
   });
   await button(page, "Review and publish").click();
   await review(page).getByRole("group", { name: "Description" }).getByText("theirs").waitFor();
+  await keepMine(review(page));
   await confirm(review(page), "Overwrite");
   const { content, type, desc, configTags, appName } = await world.live("metadata");
   assert.deepEqual([content, type, desc, appName], ["b=1", "properties", "mine", "my-app"]);
@@ -144,7 +147,7 @@ test("a draft is merged with a config that was deleted and recreated during the 
   await close();
 });
 
-test("batch publish merges each draft and overwrites only after the conflict was shown", async () => {
+test("batch publish merges each draft and overwrites only after the user has chosen", async () => {
   const ids = ["batch-clean", "batch-conflict"];
   for (const id of ids) await server.publish(id, "a=1\r\nb=1", { type: "text", desc: "old" });
   const { page, close } = await world.enter("/console/configs?q=batch-");
@@ -158,9 +161,11 @@ test("batch publish merges each draft and overwrites only after the conflict was
   await navigateTo(page, "Changes");
   await button(page, "Review and publish all 2").click();
   const dialog = page.getByRole("dialog", { name: "Publish 2 configurations to public" });
-  await button(dialog, "Overwrite").click();
-  await dialog.getByText("your draft of batch-conflict reverts another user's change").waitFor();
+  await dialog.getByText("Resolve the conflicts in batch-conflict first.").waitFor();
+  assert.ok(await button(dialog, "Publish all 2").isDisabled());
+  await dialog.getByRole("button", { name: /^batch-conflict/ }).click();
   await dialog.getByRole("group", { name: "Line 1" }).getByText("a=theirs").waitFor();
+  await keepMine(dialog);
   await server.publish("batch-clean", "a=1\r\nb=2", { type: "text", desc: "theirs" });
   await button(dialog, "Overwrite").click();
   await dialog.getByText("batch-clean changed during your review").waitFor();
@@ -183,14 +188,16 @@ test("merging 40,000 lines does not freeze the page", async () => {
   });
   const base = lines((at) => `key${at}=1`);
   const theirs = lines((at) => `key${at}=2`);
-  await confirm(
-    await reviewAgainst(page, "all-values", { base, mine: base.replace("key7=1", "key7=mine"), theirs }),
-    "Overwrite",
-  );
+  const overwrite = async (id, versions) => {
+    const dialog = await reviewAgainst(page, id, versions);
+    await keepMine(dialog);
+    await confirm(dialog, "Overwrite");
+  };
+  await overwrite("all-values", { base, mine: base.replace("key7=1", "key7=mine"), theirs });
   assert.ok((await contentOf("all-values")) === theirs.replace("key7=2", "key7=mine"));
   // Unrelated, repetitive contents are the worst case for a diff. They become one conflict.
   const noise = (factor) => lines((at) => Math.floor(Math.abs(Math.sin(at * factor)) * 1e6) % 3);
-  await confirm(await reviewAgainst(page, "noise", { base: noise(1), mine: noise(2), theirs: noise(3) }), "Overwrite");
+  await overwrite("noise", { base: noise(1), mine: noise(2), theirs: noise(3) });
   assert.ok((await contentOf("noise")) === noise(2));
   const longest = await page.evaluate(() => globalThis.longestTask);
   assert.ok(longest < 5000, `the page was blocked for ${longest} ms`);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { accessibilityViolations } from "../browser.mjs";
-import { button, configUrl, confirm, isDestructive, navigateTo } from "../config_pages.mjs";
+import { button, configUrl, confirm, isDestructive, keepMine, navigateTo } from "../config_pages.mjs";
 import { editor, review, searchBox, startFixture, write } from "../user_actions.mjs";
 
 let world;
@@ -78,14 +78,80 @@ test("a key that both users add in different places is a conflict, and either ch
     const id = `${action}.properties`;
     const { page, dialog, close } = await reviewAgainst(id, SAME_KEY, { bypassCSP: true });
     await conflict(dialog, "timeout").getByText("timeout=30").waitFor();
-    assert.ok(await isDestructive(button(dialog, "Overwrite")));
     assert.equal(await dialog.getByLabel("Keep both").count(), 0);
     assert.deepEqual(await accessibilityViolations(page), []);
     await conflict(dialog, "timeout").getByLabel(choice).check();
+    assert.equal(await isDestructive(button(dialog, action)), action === "Overwrite");
     await confirm(dialog, action);
     assert.equal(await contentOf(id), expected);
     await close();
   }
+});
+
+/** Asserts that the button stays disabled after the server's plan, which it also waits for, has arrived. */
+async function assertCannotPublish(dialog) {
+  await dialog.locator("footer .recipients:not(:empty)").waitFor();
+  assert.ok(await button(dialog, /^(Publish|Overwrite)$/).isDisabled());
+}
+
+test("no side of a conflict is preselected, and publishing and editing wait for every choice", async () => {
+  for (const id of ["chosen.properties", "chosen.txt"]) {
+    const versions = ["mine", "theirs"].map((it) => `a=${it}\nx=1\nb=${it}\ny=1\nc=${it}\n`);
+    const { dialog, close } = await reviewAgainst(id, ["a=1\nx=1\nb=1\ny=1\nc=1\n", ...versions]);
+    await dialog.getByText("Conflicts: 3.").waitFor();
+    assert.equal(await dialog.locator(".conflict :checked").count(), 0);
+    await assertCannotPublish(dialog);
+    await keepMine(dialog.locator(".conflict").first());
+    await button(dialog, "Overwrite").waitFor();
+    await assertCannotPublish(dialog);
+    await editor(dialog, id).last().waitFor();
+    assert.equal(await dialog.locator(".cm-content:not([aria-readonly])").count(), 0);
+    await button(dialog, "Keep theirs for all remaining").click();
+    await confirm(dialog, "Overwrite");
+    assert.equal(await contentOf(id), "a=mine\nx=1\nb=theirs\ny=1\nc=theirs\n");
+    await close();
+  }
+});
+
+const CHECKED = "I have checked the merged version";
+const ALIASED = "base: &base\n  pool: 5\nname: a\ndb: *base\n";
+const REPEATED = "a=1\nb=1\na=2\n";
+
+test("content that the server cannot check by key is published only after the user has checked it", async () => {
+  const merges = {
+    "aliased.yaml": [ALIASED, `${ALIASED}cache: *base\n`, ALIASED.replace("5", "50"), `${ALIASED.replace("5", "50")}cache: *base\n`],
+    "repeated.properties": [REPEATED, `t=5\n${REPEATED}`, `${REPEATED}t=30\n`, `t=5\n${REPEATED}t=30\n`],
+  };
+  for (const [id, [base, mine, theirs, expected]] of Object.entries(merges)) {
+    const { page, dialog, close } = await reviewAgainst(id, [base, mine, theirs], { bypassCSP: true });
+    await dialog.getByText("could not be checked by key").waitFor();
+    assert.equal(await dialog.getByText("do not overlap").count(), 0);
+    await assertCannotPublish(dialog);
+    assert.deepEqual(await accessibilityViolations(page), []);
+    await dialog.getByLabel(CHECKED).check();
+    await confirm(dialog, "Publish");
+    assert.equal(await contentOf(id), expected);
+    await close();
+  }
+});
+
+test("a batch needs the check of a merge by line, and again after a later change", async () => {
+  const id = "batch-aliased.yaml";
+  const { page, close } = await edit(id, [ALIASED, `${ALIASED}cache: *base\n`, ALIASED.replace("5", "50")]);
+  await navigateTo(page, "Changes");
+  await button(page, /^Review and publish/).first().click();
+  const dialog = review(page);
+  await dialog.getByText(`Resolve the conflicts in ${id} first.`).waitFor();
+  await dialog.getByLabel(CHECKED).check();
+  await button(dialog, "Publish").click({ trial: true });
+  await server.publish(id, ALIASED.replace("5", "60"));
+  await button(dialog, "Publish").click();
+  await dialog.getByText("changed during your review").waitFor();
+  assert.equal(await dialog.getByLabel(CHECKED).isChecked(), false);
+  await dialog.getByLabel(CHECKED).check();
+  await confirm(dialog, "Publish");
+  assert.equal(await contentOf(id), `${ALIASED.replace("5", "60")}cache: *base\n`);
+  await close();
 });
 
 test("a batch merges by key, and cannot be published before a choice is applied", async () => {
@@ -97,7 +163,7 @@ test("a batch merges by key, and cannot be published before a choice is applied"
   await page.route("**/configs/merge", (route) => route.abort(), { times: 1 });
   await dialog.getByLabel("Keep the change by nacos").check();
   await dialog.getByText("The server did not respond").waitFor();
-  assert.ok(await button(dialog, "Overwrite").isDisabled());
+  assert.ok(await button(dialog, "Publish").isDisabled());
   await dialog.getByLabel("Keep your change").check();
   await dialog.getByLabel("Keep the change by nacos").check();
   await confirm(dialog, "Publish");
@@ -124,7 +190,7 @@ test("a comment that the merge cannot keep is named, and needs Overwrite", async
 test("values that no text can combine conflict as a whole", async () => {
   const versions = ['{"a": 1}', '{"a": 1, "b": 2}', '{"b": {"c": 3}, "a": 1}'];
   const { dialog, close } = await reviewAgainst("whole.json", versions);
-  await conflict(dialog, "Content").waitFor();
+  await keepMine(conflict(dialog, "Content"));
   await confirm(dialog, "Overwrite");
   assert.equal(await contentOf("whole.json"), versions[1]);
   await close();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
-import { button, configUrl, confirm, navigateTo, reviewEdit } from "../config_pages.mjs";
+import { button, configUrl, confirm, keepMine, navigateTo, reviewEdit } from "../config_pages.mjs";
 import { field } from "../management.mjs";
 import { until } from "../server.mjs";
 import { editor, review, startFixture, write } from "../user_actions.mjs";
@@ -30,25 +30,32 @@ async function startGray(page, action) {
   return send(page, action);
 }
 
-/** Each function publishes the draft of the open config to all clients, and returns the requests' fields. */
+/**
+ * Each function publishes the draft of the open config to all clients, and returns the requests' fields. `resolve`
+ * receives the review dialog.
+ */
 const WAYS = {
-  async review(page) {
+  async review(page, resolve) {
     await button(page, "Review and publish").click();
+    await resolve?.(review(page));
     return [await send(page, /^(Publish|Overwrite)$/)];
   },
-  async batch(page) {
+  async batch(page, resolve) {
     await navigateTo(page, "Changes");
     await button(page, /^Review and publish/).click();
+    await resolve?.(review(page));
     return [await send(page, /^(Publish|Overwrite)$/)];
   },
-  async gray(page) {
+  async gray(page, resolve) {
     await button(page, "Review and publish").click();
+    await resolve?.(review(page));
     const started = await startGray(page, /start gray release|overwrite/i);
     await button(page, "Promote").click();
     return [started, await send(page, "Promote")];
   },
-  async rollout(page) {
+  async rollout(page, resolve) {
     await button(page, "Review and publish").click();
+    await resolve?.(review(page));
     await review(page).getByRole("radio", { name: /^Staged/ }).check();
     const started = await send(page, "Start rollout");
     await button(page, "Promote").click();
@@ -65,7 +72,7 @@ for (const [way, publish] of Object.entries(WAYS)) {
     await write(page, editor(page, id), "a: 2\n");
     await server.publish(id, "c2VhbGVk", { type: "text", encryptedDataKey: "old" });
     await page.getByText("Encrypted by a client.").waitFor();
-    for (const sent of await publish(page)) assert.deepEqual([sent.type, sent.encryptedDataKey], [undefined, ""]);
+    for (const sent of await publish(page, keepMine)) assert.deepEqual([sent.type, sent.encryptedDataKey], [undefined, ""]);
     await until("the new content", async () => (await world.live(id)).content === "a: 2\n");
     const { type, encryptedDataKey } = await world.live(id);
     assert.deepEqual([type, encryptedDataKey ?? ""], ["text", ""]);
@@ -102,6 +109,7 @@ test("a review warns that it clears a data key, and a draft with ciphertext stay
   await server.publish("sealed", "c2VhbGVk", { encryptedDataKey: "old" });
   await button(page, "Review and publish").click();
   await review(page).getByText("This change clears the data key").waitFor();
+  await keepMine(review(page));
   await startGray(page, /overwrite/i);
   await server.request("DELETE", "/v3/console/cs/config", { dataId: "sealed", groupName: "DEFAULT_GROUP" });
   await page.getByText("Encrypted by a client.").waitFor({ state: "detached" });

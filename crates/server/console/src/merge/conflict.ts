@@ -20,13 +20,15 @@ export interface Conflict {
   theirs: string[];
   /** The available choices that keep both sides. */
   combinations: Choice[];
-  suggested: Choice;
+  /** The preselected choice, which keeps both sides. Without one, the user must choose. */
+  suggested: Choice | undefined;
 }
 
 /** The user's choices, by conflict ID. */
-export type Choices = Record<string, Choice>;
+export type Choices = Record<string, Choice | undefined>;
 
-export function choiceFor({ id, combinations, suggested }: Conflict, choices: Choices): Choice {
+/** Returns `undefined` while the user has to choose. Until then, the merged version has my side. */
+export function choiceFor({ id, combinations, suggested }: Conflict, choices: Choices): Choice | undefined {
   const choice = choices[id];
   // A later merge can have the same conflict, but no way to keep both sides.
   return choice !== undefined && ["mine", "theirs", ...combinations].includes(choice) ? choice : suggested;

@@ -10,6 +10,8 @@ export interface ContentMerge {
   /** `undefined` if no text has the chosen values. */
   content: string | undefined;
   lostComments: string[];
+  /** Whether only the lines were merged. */
+  isByLine: boolean;
 }
 
 /** The server reads no longer content by key. */
@@ -29,7 +31,7 @@ const keyConflicts = ({ conflicts }: KeyMerge): Conflict[] =>
       mine,
       theirs,
       combinations: canKeepBoth ? ["both" as const] : [],
-      suggested: "mine" as const,
+      suggested: undefined,
     })),
   );
 
@@ -45,7 +47,7 @@ export async function mergeContent(
   if (suggested?.hasKeys !== true) {
     const conflicts = withIds(text.conflicts);
     const resolve = (choices: Choices) => text.resolve(conflicts.map((it) => choiceFor(it, choices)));
-    return async (choices) => ({ conflicts, content: resolve(choices), lostComments: [] });
+    return async (choices) => ({ conflicts, content: resolve(choices), lostComments: [], isByLine: true });
   }
   const conflicts = keyConflicts(suggested);
   return async (choices) => {
@@ -54,6 +56,6 @@ export async function mergeContent(
     const chosen = { keepTheirs: keysFor("theirs"), keepBoth: keysFor("both") };
     const isSuggested = chosen.keepTheirs.length + chosen.keepBoth.length === 0;
     const { content, lostComments } = isSuggested ? suggested : await mergeKeys({ ...texts, ...chosen });
-    return { conflicts, content: content ?? undefined, lostComments };
+    return { conflicts, content: content ?? undefined, lostComments, isByLine: false };
   };
 }

@@ -14,8 +14,8 @@ export interface TextConflict extends Omit<Conflict, "id"> {
 
 export interface TextMerge {
   conflicts: TextConflict[];
-  /** Returns the merged text, with one choice for each of `conflicts`. */
-  resolve: (choices: Choice[]) => string;
+  /** Returns the merged text, with one choice for each of `conflicts`. The default is mine. */
+  resolve: (choices: (Choice | undefined)[]) => string;
 }
 
 const BOM = "\uFEFF";
@@ -88,7 +88,7 @@ function describe({ start, end }: Region, line: number, mine: string[], theirs: 
   // Two values of the same setting cannot both be kept.
   const canKeepBoth = mine.length > 0 && theirs.length > 0 && !(isShared && mine.length + theirs.length === 2);
   const combinations: Choice[] = canKeepBoth ? ["both", "bothMineFirst"] : [];
-  const suggested = isInsertion && !isShared ? order : "mine";
+  const suggested = isInsertion && !isShared ? order : undefined;
   return { field: "content", line, mine, theirs, combinations, suggested, isInsertion, order };
 }
 
@@ -117,7 +117,7 @@ export function mergeText(baseText: string, myText: string, theirText: string): 
     at = region.end;
   }
   parts.push(base.lines.slice(at));
-  const resolve = (choices: Choice[]): string => {
+  const resolve = (choices: (Choice | undefined)[]): string => {
     const lines = parts.flatMap((part) => {
       if (typeof part !== "number") return part;
       const { mine = [], theirs = [] } = conflicts[part] ?? {};

@@ -2,6 +2,8 @@
 
 import type { ConfigVersion } from "../api/configs.ts";
 import { mergeKeys } from "../api/merge.ts";
+import { hasKeys } from "../formats.ts";
+import { md5 } from "../md5.ts";
 import { changedSide, choiceFor, type Choices, type Conflict, METADATA_FIELDS, withIds } from "./conflict.ts";
 import type { ContentMerge } from "./content.ts";
 
@@ -12,6 +14,15 @@ export interface VersionMerge {
   version: ConfigVersion;
   /** The comments that a side added, and that `version` lacks. */
   lostComments: string[];
+  /** The number of conflicts that still need a choice. */
+  undecided: number;
+  /**
+   * Present if the format has keys, but the server could not check the merged lines by key. The user accepts the
+   * result with the choice `both` for this ID.
+   */
+  uncheckedId: string | undefined;
+  /** Whether the user has made every choice that publishing needs. */
+  isSettled: boolean;
   /** Whether `version` discards a change of the other side. */
   isOverwriting: boolean;
   /** Returns the result for other choices. */
@@ -32,7 +43,11 @@ const whole = (content: string | undefined) => async (): Promise<ContentMerge> =
   conflicts: [],
   content,
   lostComments: [],
+  isByLine: false,
 });
+
+const mergedType = (base: ConfigVersion | undefined, mine: ConfigVersion, theirs: ConfigVersion): string =>
+  changedSide(base?.type, mine.type, theirs.type) || "text";
 
 /** Merges the contents if both sides changed them, unless the base is unknown or the content is encrypted. */
 async function contentResolver(id: string, base: ConfigVersion | undefined, mine: ConfigVersion, theirs: ConfigVersion) {
@@ -40,7 +55,7 @@ async function contentResolver(id: string, base: ConfigVersion | undefined, mine
   if (base?.content === mine.content) return whole(theirs.content);
   if (base === undefined || mine.encryptedDataKey !== "" || theirs.encryptedDataKey !== "") return whole(undefined);
   const { mergeContent } = await import("./content.ts");
-  const type = changedSide(base.type, mine.type, theirs.type) || "text";
+  const type = mergedType(base, mine, theirs);
   const texts = { base: base.content, mine: mine.content, theirs: theirs.content };
   return await mergeContent(texts, (edited) => mergeKeys(id, type, edited));
 }
@@ -69,7 +84,7 @@ export async function mergeVersions(
         mine: [mine[field]],
         theirs: [theirs[field]],
         combinations: [],
-        suggested: "mine" as const,
+        suggested: undefined,
       })),
     );
     const pick = (field: Conflict["field"]): string => {
@@ -96,7 +111,12 @@ export async function mergeVersions(
     const decisive = merged.content === undefined ? fieldConflicts : conflicts;
     const isOverwriting =
       decisive.some((it) => choiceFor(it, choices) === "mine") || lostComments.some((it) => !mine.content.includes(it));
-    return { conflicts, choices, version, lostComments, isOverwriting, resolve };
+    const undecided = decisive.filter((it) => choiceFor(it, choices) === undefined).length;
+    const isUnchecked = merged.isByLine && hasKeys({ id, type: mergedType(base, mine, theirs) });
+    // Another choice, or a merge with a later version, must be checked again.
+    const uncheckedId = isUnchecked ? md5(content) : undefined;
+    const isSettled = undecided === 0 && (uncheckedId === undefined || choices[uncheckedId] === "both");
+    return { conflicts, choices, version, lostComments, undecided, uncheckedId, isSettled, isOverwriting, resolve };
   };
   return await resolve(initial);
 }

@@ -85,6 +85,12 @@ export const PUBLISHING = {
     "Conflicts: {n}. Choose which change to keep for each. All other changes from both versions are merged.",
     "有 {n} 处冲突，请逐一选择要保留的修改。双方的其他修改已自动合并。",
   ],
+  mergedUnchecked: [
+    "The changes were merged by line and could not be checked by key, for example because of YAML aliases or repeated keys. They may affect each other. Check the version to publish.",
+    "双方的修改已按行合并，但无法按配置项检查（例如存在 YAML 别名或重复的键），可能相互影响。请检查待发布版本。",
+  ],
+  mergeChecked: ["I have checked the merged version", "我已检查合并后的版本"],
+  resolveFirst: ["Resolve the conflicts in {list} first.", "请先解决 {list} 中的冲突。"],
   draftOverwrites: [
     "You resolved a conflict in this draft by overwriting another user's change. Check the diff before you publish.",
     "此草稿在解决冲突时覆盖了他人的修改。发布前请检查差异。",
@@ -105,6 +111,8 @@ export const PUBLISHING = {
   conflictLinesDeleted: ["Deleted", "已删除"],
   keepTheirs: ["Keep the change by {who}", "保留 {who} 的修改"],
   keepMine: ["Keep your change", "保留我的修改"],
+  keepRemaining_mine: ["Keep yours for all remaining", "其余全部保留我的修改"],
+  keepRemaining_theirs: ["Keep theirs for all remaining", "其余全部保留对方的修改"],
   keepBoth: ["Keep both", "两者都保留"],
   keepBothMineFirst: ["Keep both, yours first", "两者都保留，我的在前"],
   commentsLost: ["These comments could not be merged:", "无法合并这些注释："],

@@ -17,7 +17,7 @@ import { type Draft, drafts, draftTarget, isSameVersion, setDraft } from "../../
 import { typeToSend } from "../../formats.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { formatList, t } from "../../i18n.ts";
-import type { Choice, Choices } from "../../merge/conflict.ts";
+import type { Choices } from "../../merge/conflict.ts";
 import { mergeVersions, type VersionMerge } from "../../merge/version.ts";
 import { hasQuorum } from "../../status.ts";
 import { MergeSummary, useChosenMerges } from "./conflicts.tsx";
@@ -67,7 +67,8 @@ const reviewId = ({ name, live }: PendingDraft): string => `${name} ${live?.md5}
 
 function Marks({ item, isInvalid }: { item: PendingDraft; isInvalid: boolean }): JSX.Element {
   const { draft, live, merge } = item;
-  const hasConflict = merge.conflicts.length + merge.lostComments.length > 0 || draft.isOverwriting === true;
+  const hasConflict =
+    merge.conflicts.length + merge.lostComments.length > 0 || !merge.isSettled || draft.isOverwriting === true;
   return (
     <>
       {draft.to !== undefined && <Badge tone="good">{t("plan_new")}</Badge>}
@@ -105,8 +106,8 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
   if (open !== undefined) viewed.current.add(reviewId(open));
   const choose =
     ({ name }: PendingDraft) =>
-    (id: string, choice: Choice) =>
-      setChoices({ ...choices, [name]: { ...choices[name], [id]: choice } });
+    (made: Choices) =>
+      setChoices({ ...choices, [name]: { ...choices[name], ...made } });
   const versions = useMemo(() => pending.map((it) => it.merge.version), [pending]);
   const typeOf = ({ key, draft }: PendingDraft, at: number) => typeToSend(key.id, (versions[at] ?? draft).type, draft);
   const updated = pending.filter((it) => it.live !== undefined).map((it) => it.key);
@@ -168,7 +169,8 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
     drafts: pending.map((it, at) => textDraft(it.key, (versions[at] ?? it.draft).content, typeOf(it, at))),
   });
   const isInvalid = planned.some(hasMistake);
-  const isReady = pending.length > 0 && chosen.isCurrent && plan.isReady;
+  const unsettled = pending.filter((it) => !it.merge.isSettled).map((it) => it.key.id);
+  const isReady = pending.length > 0 && chosen.isCurrent && unsettled.length === 0 && plan.isReady;
   const usual = pending.length > 1 ? t("publishAll", { n: pending.length }) : t("publish");
   return (
     <>
@@ -225,7 +227,11 @@ function BatchForm({ initial, onClose }: { initial: Batch; onClose: () => void }
         </div>
       )}
       <footer>
-        <p class="recipients muted">{pending.length > 1 && t("batchIsAtomic")}</p>
+        <p class="recipients muted">
+          {unsettled.length > 0
+            ? t("resolveFirst", { list: formatList(unsettled) })
+            : pending.length > 1 && t("batchIsAtomic")}
+        </p>
         <button type="button" class="button" onClick={onClose}>
           {t("cancel")}
         </button>

@@ -6,6 +6,7 @@ import { useRef, useState } from "preact/hooks";
 import { errorMessage } from "../../api/client.ts";
 import type { Config } from "../../api/configs.ts";
 import { Alert } from "../../components/alert.tsx";
+import { Checkbox } from "../../components/checkbox.tsx";
 import { author } from "../../display_name.ts";
 import { type Draft, isSameVersion } from "../../drafts.ts";
 import { useQuery } from "../../hooks/query.ts";
@@ -50,7 +51,7 @@ function Excerpt({ lines }: { lines: string[] }): JSX.Element {
 interface ConflictRowProps {
   conflict: Conflict;
   who: string;
-  choice: Choice;
+  choice: Choice | undefined;
   onChoose: ((choice: Choice) => void) | undefined;
 }
 
@@ -62,14 +63,15 @@ function ConflictRow({ conflict, who, choice, onChoose }: ConflictRowProps): JSX
       {label}
     </label>
   );
+  const sideClass = (other: Choice) => (choice === undefined || choice === other ? "conflict-side" : "conflict-side kept");
   return (
     <fieldset class="conflict" disabled={onChoose === undefined}>
       <legend>{line === undefined ? key || fieldLabel(field) : t("conflictLine", { n: line })}</legend>
-      <div class={choice === "mine" ? "conflict-side" : "conflict-side kept"}>
+      <div class={sideClass("mine")}>
         {option("theirs", t("keepTheirs", { who }))}
         <Excerpt lines={theirs} />
       </div>
-      <div class={choice === "theirs" ? "conflict-side" : "conflict-side kept"}>
+      <div class={sideClass("theirs")}>
         {option("mine", t("keepMine"))}
         <Excerpt lines={mine} />
       </div>
@@ -83,11 +85,52 @@ interface MergeSummaryProps {
   live: Config | undefined;
   merge: VersionMerge;
   choices: Choices;
-  /** If absent, the choices are final. */
-  onChoose: ((id: string, choice: Choice) => void) | undefined;
+  /** Receives the choices that change. If absent, the choices are final. */
+  onChoose: ((choices: Choices) => void) | undefined;
 }
 
-export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSummaryProps): JSX.Element | null {
+/** Asks the user to check a merge by line of content with keys. */
+function UncheckedNotice({ merge, choices, onChoose, title }: MergeSummaryProps & { title?: string }): JSX.Element | null {
+  const id = merge.uncheckedId;
+  if (id === undefined) return null;
+  return (
+    <>
+      <Alert tone="warn" title={title}>
+        {t("mergedUnchecked")}
+      </Alert>
+      {onChoose && merge.undecided === 0 && (
+        <Checkbox
+          label={t("mergeChecked")}
+          isChecked={choices[id] === "both"}
+          onChange={(isChecked) => onChoose({ [id]: isChecked ? "both" : undefined })}
+        />
+      )}
+    </>
+  );
+}
+
+/** Makes one choice for all conflicts that have none. */
+function RemainingChoices({ merge, choices, onChoose }: MergeSummaryProps): JSX.Element {
+  const remaining = merge.conflicts.filter((it) => choiceFor(it, choices) === undefined);
+  return (
+    <div class="inline">
+      {(["theirs", "mine"] as const).map((side) => (
+        <button
+          key={side}
+          type="button"
+          class="button small"
+          disabled={remaining.length === 0 || onChoose === undefined}
+          onClick={() => onChoose?.(Object.fromEntries(remaining.map((it) => [it.id, side])))}
+        >
+          {t(`keepRemaining_${side}`)}
+        </button>
+      ))}
+    </div>
+  );
+}
+
+export function MergeSummary(props: MergeSummaryProps): JSX.Element | null {
+  const { draft, live, merge, choices, onChoose } = props;
   const [limit, setLimit] = useState(CONFLICTS_PER_PAGE);
   if (live === undefined)
     return draft.origin === undefined ? null : <Alert tone="warn">{t("deletedSinceDraft")}</Alert>;
@@ -107,7 +150,15 @@ export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSum
         </Alert>
       );
     }
-    if (draft.isOverwriting === true) return <Alert tone="warn">{t("draftOverwrites")}</Alert>;
+    const overwriting = draft.isOverwriting === true && <Alert tone="warn">{t("draftOverwrites")}</Alert>;
+    if (overwriting || merge.uncheckedId !== undefined) {
+      return (
+        <>
+          {overwriting}
+          <UncheckedNotice {...props} title={published} />
+        </>
+      );
+    }
     const isMerged = draft.origin !== undefined && !isSameVersion(draft.origin, live);
     return isMerged ? <Alert title={published}>{t("mergedCleanly")}</Alert> : null;
   }
@@ -123,7 +174,7 @@ export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSum
             conflict={it}
             who={who}
             choice={choiceFor(it, choices)}
-            onChoose={onChoose && ((choice) => onChoose(it.id, choice))}
+            onChoose={onChoose && ((choice) => onChoose({ [it.id]: choice }))}
           />
         ))}
         {conflicts.length > limit && (
@@ -131,7 +182,9 @@ export function MergeSummary({ draft, live, merge, choices, onChoose }: MergeSum
             {t("moreConflicts", { n: conflicts.length - limit })}
           </button>
         )}
+        {conflicts.length > 1 && <RemainingChoices {...props} />}
       </div>
+      <UncheckedNotice {...props} />
     </>
   );
 }

@@ -189,7 +189,10 @@ function ReviewForm(props: ReviewProps & { reviewed: Reviewed; onEdit: () => voi
   const overwrites = result.overwrites && live !== undefined;
   const isRecreating = live === undefined && result.draft.origin !== undefined && !isGray;
   const usual = overwrites ? (isGray ? "grayOverwrite" : "overwrite") : isRecreating ? "recreate" : TEXT[kind].action;
-  const isReady = !isTargetMissing && chosen.isCurrent && plan.isReady;
+  // An edit makes the choices final, so it must wait for them. It replaces the acceptance of an unchecked merge.
+  const isEditable = shown.encryptedDataKey === "" && result.merge.undecided === 0;
+  const isSettled = result.merge.isSettled || result.isEdited();
+  const isReady = !isTargetMissing && chosen.isCurrent && isSettled && plan.isReady;
   const isDangerous = overwrites || plan.isEmergency || (planned !== undefined && hasMistake(planned));
   return (
     <>
@@ -211,9 +214,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Reviewed; onEdit: () => voi
           live={live}
           merge={result.merge}
           choices={result.choices}
-          onChoose={
-            result.isEdited() ? undefined : (id, choice) => result.setChoices({ ...result.choices, [id]: choice })
-          }
+          onChoose={result.isEdited() ? undefined : (made) => result.setChoices({ ...result.choices, ...made })}
         />
         <MetadataDiff before={live} after={shown} />
         {isGray && live && !isSameVersion({ ...shown, content: live.content }, live) && (
@@ -226,7 +227,7 @@ function ReviewForm(props: ReviewProps & { reviewed: Reviewed; onEdit: () => voi
           now={() => result.current().content}
           format={format}
           label={t("editorLabel", { name: key.id })}
-          onChange={shown.encryptedDataKey === "" ? edit : undefined}
+          onChange={isEditable ? edit : undefined}
         />
         <ReachNotes
           subject={() => ({ drafts: [textDraft(key, shown.content, type)] })}

@@ -271,7 +271,7 @@ for (const [language, locale] of ["en-US", "zh-CN"].entries()) {
         const error = await input.locator("xpath=ancestor::*[contains(@class, 'field')][1]/small[@class='error']").innerText();
         assert.match(error, expected, `${label[0]}: ${value}`);
         assert.equal(/\p{Script=Han}/u.test(error), language === 1, error);
-        assert.equal(await form.locator(".error").count(), 1, error);
+        assert.equal(await form.locator("small.error").count(), 1, error);
         await input.fill(previous);
       }
       await submit(form, ["Cancel", "取消"][language]);
@@ -280,6 +280,21 @@ for (const [language, locale] of ["en-US", "zh-CN"].entries()) {
     await close();
   });
 }
+
+test("a rejected field stays marked until its own input changes", async () => {
+  const { page, close } = await world.enter("/console/services");
+  await button(page, "Create service").click();
+  const form = dialog(page, "Create service");
+  await field(form, "Service name").fill("first");
+  await field(form, "Group").fill("a b");
+  await button(form, "Create").click();
+  await form.getByText("Correct the marked field.").waitFor();
+  await field(form, "Service name").fill("second");
+  assert.match(await note(form, "Group").innerText(), /128/);
+  await field(form, "Group").fill("ab");
+  await note(form, "Group").waitFor({ state: "detached" });
+  await close();
+});
 
 test("values that Nacos's routes have stored do not block the edit of another field", async () => {
   await register("odd");

@@ -1,7 +1,8 @@
 // Service management API: creation, deletion, settings and the health checks of clusters.
 
+import { type MessageKey, t } from "../i18n.ts";
 import type { KeyValuePatch } from "../key_values.ts";
-import { requestData, requestJson } from "./client.ts";
+import { hasErrorCode, requestData, requestJson } from "./client.ts";
 import type { Schemas } from "./schema.ts";
 import type { InstanceAddress, ServiceKey } from "./services.ts";
 
@@ -15,6 +16,26 @@ export type CheckType = (typeof CHECK_TYPES)[number];
 
 export type ServiceSettings = Schemas["ServiceSettings"];
 export type ClusterSettings = Schemas["ServiceCluster"];
+
+/** The rules that only the server decides, some by its settings. A pattern's group is the limit. */
+const SERVER_RULES: [pattern: RegExp, field: string, message: MessageKey][] = [
+  [/Param 'serviceName'/, "name", "invalidServiceName"],
+  [/Param 'group'/, "group", "invalidServiceGroup"],
+  [/healthChecker: "path"/, "path", "invalidCheckPath"],
+  [/healthChecker: "expectedResponseCode"/, "status", "invalidCheckStatus"],
+  [/healthChecker: "headers"/, "headers", "invalidCheckHeaders"],
+  [/metadata.*(?:limit is|not exceed) (\d+)/i, "metadata", "metadataTooLong"],
+];
+
+/** Returns the field of a service, cluster or instance that the server has rejected, and the rule that it breaks. */
+export function findServiceField(error: unknown): { field: string; message: string } | undefined {
+  if (!hasErrorCode(error, "invalid_request", "too_large")) return undefined;
+  for (const [pattern, field, message] of SERVER_RULES) {
+    const match = pattern.exec(error.message);
+    if (match) return { field, message: t(message, { n: match[1] ?? "" }) };
+  }
+  return undefined;
+}
 
 const keyParams = ({ namespace, group, name }: ServiceKey) => ({
   namespaceId: namespace,

@@ -23,7 +23,7 @@ import type { Fact } from "../../components/facts.tsx";
 import { Field, SelectField, TextAreaField } from "../../components/field.tsx";
 import { cachedNamespaces, namespaceIdHint } from "../../components/namespace.tsx";
 import { showToast } from "../../components/toast.tsx";
-import { useRejection } from "../../hooks/rejection.ts";
+import { type FieldFinder, useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { me } from "../../permissions.ts";
 import { useSecretFlow } from "../access/secret.tsx";
@@ -51,16 +51,8 @@ function namespaceError(pattern: string, stored: string | undefined): string | u
   return namespaceIdHint(pattern) ?? (/^[\p{L}\p{N}_.:*-]{0,512}$/u.test(pattern) ? undefined : t("onePatternRule"));
 }
 
-/** Like `useRejection`, for the errors in which the server names a field of the request. */
-function useNamedRejection<Name extends string>(inputs: Record<Name, string>) {
-  const { errorOf, reject } = useRejection(inputs);
-  const explain = (error: unknown): never => {
-    if (!hasErrorCode(error, "invalid_request")) throw error;
-    const field = error.details["field"] ?? "";
-    throw Object.hasOwn(inputs, field) ? reject(field as Name, error.message) : error;
-  };
-  return { errorOf, explain };
-}
+const findNamedField: FieldFinder = (error) =>
+  hasErrorCode(error, "invalid_request") ? { field: error.details["field"] ?? "", message: error.message } : undefined;
 
 const nameFacts = (item: { name: string } | undefined): Fact[] =>
   item ? [{ label: t("name"), value: item.name, isCode: true }] : [];
@@ -101,7 +93,7 @@ export function EndpointDialog({ item, onClose, ...props }: EditProps<Endpoint>)
   const headers = keepHeaders ? {} : parseHeaders(headerLines);
   const error = item ? undefined : nameError(name, existing);
   const namespacesError = namespaceError(namespaces.trim(), item?.namespaces);
-  const { errorOf, explain } = useNamedRejection({ url, authorization, headers: headerLines });
+  const { errorOf, explain } = useRejection({ url, authorization, headers: headerLines }, findNamedField);
   const save = async () => {
     const header = keepAuthorization ? undefined : authorization.trim() || undefined;
     const form = {
@@ -206,7 +198,7 @@ export function WebhookDialog({ item, all, onClose }: EditProps<Webhook>): JSX.E
     group: patternError(keys.group, item?.group),
     dataId: patternError(keys.dataId, item?.dataId),
   };
-  const { errorOf, explain } = useNamedRejection({ secret: botSecret, namespace: `${endpoint} ${keys.namespace}` });
+  const { errorOf, explain } = useRejection({ secret: botSecret, namespace: [endpoint, keys.namespace] }, findNamedField);
   const save = async () => {
     const form = { endpoint, format, types, ...keys, secret: (hasBotSecret && botSecret.trim()) || undefined };
     const secret = await saveWebhook(name, item ? await rebaseWebhook(item, form) : form).catch(explain);

@@ -3,15 +3,15 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { type ClusterSettings, updateCluster } from "../../api/service_settings.ts";
+import { type ClusterSettings, findServiceField, updateCluster } from "../../api/service_settings.ts";
 import type { ServiceKey } from "../../api/services.ts";
 import { Alert } from "../../components/alert.tsx";
 import { FormDialog } from "../../components/dialog.tsx";
 import { KeyValueEditor } from "../../components/key_value_editor.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { createPatch, findInvalidRow, fromRows, toRows } from "../../key_values.ts";
-import { useFieldErrors } from "./field_errors.ts";
 import { type CheckEdits, deniedCheck, editCheck, HealthCheckFields } from "./health_check.tsx";
 import { serviceFacts } from "./service_dialogs.tsx";
 
@@ -28,29 +28,29 @@ export function EditClusterDialog(props: EditClusterProps): JSX.Element {
   const { serviceKey, name, cluster, hasHealthCheck, onDone, onClose } = props;
   const [edits, setEdits] = useState<CheckEdits>({});
   const [metadata, setMetadata] = useState(() => toRows(cluster.metadata));
-  const { errors, attempt } = useFieldErrors(edits, metadata);
   const check = editCheck(cluster, edits);
+  const { errorOf, explain } = useRejection({ ...check.values, metadata }, findServiceField);
   const denied = deniedCheck(serviceKey.namespace, cluster, check.values.type);
   const isCheckValid = !hasHealthCheck || Object.keys(check.errors).length === 0;
-  const save = () =>
-    updateCluster(serviceKey, name, { ...check.patch, metadata: createPatch(cluster.metadata, fromRows(metadata)) });
+  const save = async () => {
+    const patch = { ...check.patch, metadata: createPatch(cluster.metadata, fromRows(metadata)) };
+    await updateCluster(serviceKey, name, patch).catch(explain);
+    showToast(t("clusterSaved", { name }));
+    onDone();
+  };
   return (
     <FormDialog
       title={t("editClusterTitle", { name })}
       action={t("save")}
       facts={serviceFacts(serviceKey)}
       isReady={isCheckValid && denied === undefined && findInvalidRow(metadata) < 0}
-      confirm={() => attempt(save)}
-      onDone={async () => {
-        showToast(t("clusterSaved", { name }));
-        onDone();
-      }}
+      onDone={save}
       onClose={onClose}
     >
       {hasHealthCheck && (
-        <HealthCheckFields check={check} rejected={errors} onEdit={(edit) => setEdits({ ...edits, ...edit })} />
+        <HealthCheckFields check={check} errorOf={errorOf} onEdit={(edit) => setEdits({ ...edits, ...edit })} />
       )}
-      <KeyValueEditor label={t("metadata")} rows={metadata} error={errors.metadata} onChange={setMetadata} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} error={errorOf("metadata")} onChange={setMetadata} />
       {denied !== undefined && <Alert tone="warn">{denied}</Alert>}
     </FormDialog>
   );

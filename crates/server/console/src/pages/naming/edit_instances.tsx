@@ -3,14 +3,15 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { findServiceField } from "../../api/service_settings.ts";
 import type { Instance, InstanceOverride } from "../../api/services.ts";
 import { FormDialog } from "../../components/dialog.tsx";
 import type { Fact } from "../../components/facts.tsx";
 import { Field } from "../../components/field.tsx";
 import { KeyValueEditor } from "../../components/key_value_editor.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { createPatch, findInvalidRow, fromRows, toRows } from "../../key_values.ts";
-import { useFieldErrors } from "./field_errors.ts";
 import { registeredValues } from "./overrides.ts";
 
 const MAX_WEIGHT = 10_000;
@@ -40,7 +41,7 @@ export function EditInstancesDialog({ instances, title, facts, onSave, onClose }
   const [metadata, setMetadata] = useState(() => toRows(originalMetadata));
   const weight = weightText.trim();
   const isWeightValid = weight === originalWeight || isWeight(weight);
-  const { errors, attempt } = useFieldErrors(metadata);
+  const { errorOf, explain } = useRejection({ metadata }, findServiceField);
   const registered = instances.map((it) => registeredValues(it).metadata);
   const save = () => {
     const patch = createPatch(originalMetadata, fromRows(metadata));
@@ -54,8 +55,7 @@ export function EditInstancesDialog({ instances, title, facts, onSave, onClose }
       action={t("save")}
       facts={facts}
       isReady={isWeightValid && findInvalidRow(metadata) < 0}
-      confirm={() => attempt(save)}
-      onDone={async () => undefined}
+      onDone={() => save().catch(explain)}
       onClose={onClose}
     >
       <Field
@@ -71,7 +71,7 @@ export function EditInstancesDialog({ instances, title, facts, onSave, onClose }
         rows={metadata}
         fixedKeys={registered.flatMap((it) => Object.keys(it))}
         hint={t("instanceMetadataHint")}
-        error={errors.metadata}
+        error={errorOf("metadata")}
         onChange={setMetadata}
       />
     </FormDialog>

@@ -14,7 +14,6 @@ import { Checkbox } from "../../components/checkbox.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { t } from "../../i18n.ts";
 import { me } from "../../permissions.ts";
-import type { FieldErrors } from "./field_errors.ts";
 
 const TIMEOUT_MS = { min: 50, max: 30_000 };
 const HEADER = /^\s*[\w!#$%&'*+.^`~-]+\s*:/;
@@ -88,11 +87,12 @@ export function deniedCheck(namespace: string, cluster: ClusterSettings, type: C
 
 interface HealthCheckFieldsProps {
   check: EditedCheck;
-  rejected: FieldErrors;
+  /** Returns the reason for which the server has rejected a field. */
+  errorOf: (field: "path" | "status" | "headers") => string | undefined;
   onEdit: (edits: CheckEdits) => void;
 }
 
-export function HealthCheckFields({ check, rejected, onEdit }: HealthCheckFieldsProps): JSX.Element {
+export function HealthCheckFields({ check, errorOf, onEdit }: HealthCheckFieldsProps): JSX.Element {
   const { values, errors } = check;
   const isChecked = values.type !== "NONE";
   return (
@@ -112,20 +112,20 @@ export function HealthCheckFields({ check, rejected, onEdit }: HealthCheckFields
             onInput={(path) => onEdit({ path })}
             placeholder="/health"
             hint={t("checkPathHint")}
-            error={rejected.path}
+            error={errorOf("path")}
           />
           <Field
             label={t("checkStatus")}
             value={values.status}
             onInput={(status) => onEdit({ status })}
-            error={errors.status ?? rejected.status}
+            error={errors.status ?? errorOf("status")}
           />
           <Field
             label={t("checkHeaders")}
             value={values.headers}
             onInput={(headers) => onEdit({ headers })}
             hint={t("checkHeadersHint")}
-            error={errors.headers ?? rejected.headers}
+            error={errors.headers ?? errorOf("headers")}
           />
         </>
       )}

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 
 import {
   type ClusterSettings,
+  findServiceField,
   registerPersistentInstance,
   type ServiceSettings,
   updateCluster,
@@ -15,10 +16,10 @@ import { FormDialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { KeyValueEditor } from "../../components/key_value_editor.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { findInvalidRow, fromRows, type KeyValueRow } from "../../key_values.ts";
 import { isWeight } from "./edit_instances.tsx";
-import { FieldError, useFieldErrors } from "./field_errors.ts";
 import { type CheckEdits, deniedCheck, editCheck, HealthCheckFields, isPort } from "./health_check.tsx";
 import { instanceAddress } from "./instance_address.ts";
 import { serviceFacts } from "./service_dialogs.tsx";
@@ -52,13 +53,14 @@ export function RegisterInstanceDialog(props: RegisterInstanceProps): JSX.Elemen
   const [weight, setWeight] = useState("1");
   const [edits, setEdits] = useState<CheckEdits>({});
   const [metadata, setMetadata] = useState<KeyValueRow[]>([]);
-  const { errors, attempt } = useFieldErrors(host, portText, clusterText, edits, metadata);
   const instance = { ip: host.trim(), port: Number(portText), cluster: clusterText.trim() };
   const { ip, port, cluster: name } = instance;
   const target = instanceAddress(instance);
   const stored = Object.hasOwn(settings.clusters, name) ? settings.clusters[name] : undefined;
   const cluster = stored ?? NEW_CLUSTER;
   const check = editCheck(cluster, edits);
+  const inputs = { ...check.values, host: target, instancePort: portText, metadata };
+  const { errorOf, reject, explain } = useRejection(inputs, findServiceField);
   const denied = check.isChanged ? deniedCheck(serviceKey.namespace, cluster, check.values.type) : undefined;
   const invalid = {
     ...(ip !== "" && !isHost(ip) && { host: t("invalidInstanceHost") }),
@@ -67,12 +69,12 @@ export function RegisterInstanceDialog(props: RegisterInstanceProps): JSX.Elemen
     ...(!isWeight(weight) && { weight: t("invalidWeight") }),
   };
   const register = async () => {
-    if (ip === "") throw new FieldError("host", t("invalidInstanceHost"));
-    if (portText === "") throw new FieldError("port", t("invalidCheckPort"));
+    if (ip === "") throw reject("host", t("invalidInstanceHost"));
+    if (portText === "") throw reject("instancePort", t("invalidCheckPort"));
     // A registration would replace the instance at the same address, in any cluster.
     const { items } = await listInstances(serviceKey, { address: target });
     if (items.some((it) => instanceAddress(it).toLowerCase() === target.toLowerCase()))
-      throw new FieldError("host", t("instanceExists", { target }));
+      throw reject("host", t("instanceExists", { target }));
     // The check comes first, so that no other check is ever applied to the instance.
     if (check.isChanged) {
       await updateCluster(serviceKey, name, check.patch);
@@ -80,6 +82,8 @@ export function RegisterInstanceDialog(props: RegisterInstanceProps): JSX.Elemen
       onChange();
     }
     await registerPersistentInstance(serviceKey, { ip, port, cluster: name }, Number(weight), fromRows(metadata));
+    showToast(t("instanceRegistered", { target }));
+    onChange();
   };
   const isValid = Object.keys({ ...invalid, ...check.errors }).length === 0 && findInvalidRow(metadata) < 0;
   return (
@@ -88,25 +92,26 @@ export function RegisterInstanceDialog(props: RegisterInstanceProps): JSX.Elemen
       action={t("registerInstance")}
       facts={serviceFacts(serviceKey)}
       isReady={isValid && denied === undefined}
-      confirm={() => attempt(register)}
-      onDone={async () => {
-        showToast(t("instanceRegistered", { target }));
-        onChange();
-      }}
+      onDone={() => register().catch(explain)}
       onClose={onClose}
     >
       <div class="field-row">
-        <Field label={t("instanceHost")} value={host} onInput={setHost} error={invalid.host ?? errors.host} isFirst />
-        <Field label={t("instancePort")} value={portText} onInput={setPortText} error={invalid.port ?? errors.port} />
+        <Field label={t("instanceHost")} value={host} onInput={setHost} error={invalid.host ?? errorOf("host")} isFirst />
+        <Field
+          label={t("instancePort")}
+          value={portText}
+          onInput={setPortText}
+          error={invalid.port ?? errorOf("instancePort")}
+        />
       </div>
       <div class="field-row">
         <Field label={t("instanceCluster")} value={clusterText} onInput={setClusterText} error={invalid.cluster} />
         <Field label={t("weight")} value={weight} onInput={setWeight} error={invalid.weight} />
       </div>
-      <HealthCheckFields check={check} rejected={errors} onEdit={(edit) => setEdits({ ...edits, ...edit })} />
+      <HealthCheckFields check={check} errorOf={errorOf} onEdit={(edit) => setEdits({ ...edits, ...edit })} />
       {stored !== undefined && check.isChanged && <Alert tone="warn">{t("checkIsShared", { name })}</Alert>}
       {denied !== undefined && <Alert tone="warn">{denied}</Alert>}
-      <KeyValueEditor label={t("metadata")} rows={metadata} error={errors.metadata} onChange={setMetadata} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} error={errorOf("metadata")} onChange={setMetadata} />
     </FormDialog>
   );
 }

@@ -4,17 +4,23 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { ApiError } from "../../api/client.ts";
-import { createService, deleteService, type ServiceSettings, updateService } from "../../api/service_settings.ts";
+import {
+  createService,
+  deleteService,
+  findServiceField,
+  type ServiceSettings,
+  updateService,
+} from "../../api/service_settings.ts";
 import type { ServiceKey } from "../../api/services.ts";
 import { ConfirmDialog, FormDialog } from "../../components/dialog.tsx";
 import { type Fact, namespaceFact } from "../../components/facts.tsx";
 import { Field, SelectField } from "../../components/field.tsx";
 import { KeyValueEditor } from "../../components/key_value_editor.tsx";
 import { showToast } from "../../components/toast.tsx";
+import { useRejection } from "../../hooks/rejection.ts";
 import { t } from "../../i18n.ts";
 import { createPatch, findInvalidRow, fromRows, type KeyValueRow, toRows } from "../../key_values.ts";
 import { DEFAULT_GROUP, href, navigate } from "../../router.ts";
-import { FieldError, useFieldErrors } from "./field_errors.ts";
 import { describeThreshold } from "./status.tsx";
 
 /** Nacos's error code `SERVICE_ALREADY_EXIST`. */
@@ -58,17 +64,16 @@ export function CreateServiceDialog({ namespace, onClose }: { namespace: string;
   const [metadata, setMetadata] = useState<KeyValueRow[]>([]);
   const key = { namespace, group: group.trim(), name: name.trim() };
   const isNameInvalid = INVALID_NAME.test(key.name);
-  const { errors, attempt } = useFieldErrors(key, metadata);
+  const { errorOf, reject, explain } = useRejection({ name: key, group, metadata }, findServiceField);
   const create = async () => {
-    if (key.name === "") throw new FieldError("name", t("invalidServiceName"));
-    if (key.group === "") throw new FieldError("group", t("invalidServiceGroup"));
+    if (key.name === "") throw reject("name", t("invalidServiceName"));
+    if (key.group === "") throw reject("group", t("invalidServiceGroup"));
     const settings = { isEphemeral, protectThreshold: Number(threshold), metadata: fromRows(metadata) };
     await createService(key, settings).catch((error: unknown) => {
       const exists = error instanceof ApiError && error.code === SERVICE_EXISTS;
-      throw exists ? new FieldError("name", t("serviceExists", key)) : error;
+      if (exists) throw reject("name", t("serviceExists", key));
+      explain(error);
     });
-  };
-  const finish = async () => {
     navigate(href("service", { ns: namespace, group: key.group, name: key.name }));
     showToast(t("serviceCreated", key));
   };
@@ -78,19 +83,18 @@ export function CreateServiceDialog({ namespace, onClose }: { namespace: string;
       action={t("create")}
       facts={[namespaceFact(namespace)]}
       isReady={!isNameInvalid && isValidThreshold(threshold) && findInvalidRow(metadata) < 0}
-      confirm={() => attempt(create)}
-      onDone={finish}
+      onDone={create}
       onClose={onClose}
     >
       <Field
         label={t("serviceName")}
         value={name}
         onInput={setName}
-        error={isNameInvalid ? t("invalidServiceName") : errors.name}
+        error={isNameInvalid ? t("invalidServiceName") : errorOf("name")}
         isFirst
       />
       <div class="field-row">
-        <Field label={t("group")} value={group} onInput={setGroup} error={errors.group} />
+        <Field label={t("group")} value={group} onInput={setGroup} error={errorOf("group")} />
         <SelectField
           label={t("instanceType")}
           value={isEphemeral ? "ephemeral" : "persistent"}
@@ -100,7 +104,7 @@ export function CreateServiceDialog({ namespace, onClose }: { namespace: string;
         />
       </div>
       <ThresholdField value={threshold} isValid={isValidThreshold(threshold)} onInput={setThreshold} />
-      <KeyValueEditor label={t("metadata")} rows={metadata} error={errors.metadata} onChange={setMetadata} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} error={errorOf("metadata")} onChange={setMetadata} />
     </FormDialog>
   );
 }
@@ -117,15 +121,14 @@ export function EditServiceDialog(props: ServiceDialogProps & { settings: Servic
   const [original] = useState(props.settings);
   const [threshold, setThreshold] = useState(String(original.protectThreshold));
   const [metadata, setMetadata] = useState(() => toRows(original.metadata));
-  const { errors, attempt } = useFieldErrors(metadata);
+  const { errorOf, explain } = useRejection({ metadata }, findServiceField);
   const isThresholdEdited = threshold !== String(original.protectThreshold);
   const isValid = !isThresholdEdited || isValidThreshold(threshold);
-  const save = () =>
-    updateService(serviceKey, {
+  const save = async () => {
+    await updateService(serviceKey, {
       protectThreshold: isThresholdEdited ? Number(threshold) : undefined,
       metadata: createPatch(original.metadata, fromRows(metadata)),
-    });
-  const finish = async () => {
+    }).catch(explain);
     showToast(t("serviceSaved", { name: serviceKey.name }));
     onDone();
   };
@@ -135,12 +138,11 @@ export function EditServiceDialog(props: ServiceDialogProps & { settings: Servic
       action={t("save")}
       facts={serviceFacts(serviceKey)}
       isReady={isValid && findInvalidRow(metadata) < 0}
-      confirm={() => attempt(save)}
-      onDone={finish}
+      onDone={save}
       onClose={onClose}
     >
       <ThresholdField value={threshold} isValid={isValid} onInput={setThreshold} />
-      <KeyValueEditor label={t("metadata")} rows={metadata} error={errors.metadata} onChange={setMetadata} />
+      <KeyValueEditor label={t("metadata")} rows={metadata} error={errorOf("metadata")} onChange={setMetadata} />
     </FormDialog>
   );
 }

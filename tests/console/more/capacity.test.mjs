@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtemp, rm, rmdir, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, rm, rmdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -43,6 +43,22 @@ test("the cluster page shows the data size, every node's disk use, and the quota
   await world.server.request("DELETE", "/v3/console/cs/config", { dataId: "large.txt", groupName: "DEFAULT_GROUP" });
   await translated.waitFor({ state: "detached", ...DETECTION });
   await page.getByText("占配额 1 MiB 的 0%").waitFor();
+  await close();
+});
+
+test("an old copy of the store raises an alarm in both languages", async (t) => {
+  const parent = await mkdtemp(join(tmpdir(), "quorate-kept-"));
+  const world = await startFixture(1, [], parent);
+  t.after(() => world.end().then(() => rmdir(parent)));
+  const [home] = await readdir(parent);
+  // The node cannot read this copy, so it cannot tell that it is redundant.
+  await writeFile(join(parent, home, "1", "sled", "store.bad.1"), "unreadable");
+  const { page, close } = await world.enter("/console/cluster");
+  await alarm(page, "An old copy of the data store takes up disk space.").waitFor(DETECTION);
+  await button(page, "中文").click();
+  await alarm(page, "数据存储的旧副本仍占用磁盘空间。").waitFor();
+  await page.goto("/console/");
+  await page.getByText("不再需要该副本时，请删除其目录。").waitFor(DETECTION);
   await close();
 });
 

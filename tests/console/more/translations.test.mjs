@@ -52,6 +52,15 @@ test("webhook errors are translated", async () => {
   await close();
 });
 
+test("a missing rollout is explained in both languages", async () => {
+  const { page, close } = await world.enter("/console/rollout?rollout=4711");
+  await page.getByText("Rollout #4711 does not exist or is no longer retained.").waitFor();
+  await button(page.locator(".top-bar"), "中文").click();
+  await page.reload();
+  await page.getByText("发布单 #4711 不存在或已被清理。").waitFor();
+  await close();
+});
+
 test("audit actions are translated, also in the filter", async () => {
   const { page, close } = await enterInChinese("/console/audit");
   const action = (name) => page.getByRole("cell", { name, exact: true }).first();

@@ -97,6 +97,7 @@ const VARIANTS: Record<string, MessageKey> = {
   "not_found namespace": "errorNamespaceNotFound",
   "not_found service": "errorServiceNotFound",
   "not_found instance": "errorInstanceNotFound",
+  "not_found rollout": "errorRolloutNotFound",
   "already_exists user": "errorUserExists",
   "already_exists role_binding": "errorRoleBindingExists",
   "already_exists issuer": "errorIssuerExists",

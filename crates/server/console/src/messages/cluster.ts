@@ -54,6 +54,7 @@ export const CLUSTER = {
   alarm_data_diverged: ["The nodes have different data.", "节点之间的数据不一致。"],
   alarm_broken_link: ["The link between two nodes is broken.", "两个节点之间的网络不通。"],
   alarm_store_failing: ["This node's data store is failing.", "当前节点的数据存储发生故障。"],
+  alarm_store_kept: ["An old copy of the data store takes up disk space.", "数据存储的旧副本仍占用磁盘空间。"],
   alarm_data_quota: ["The data quota is at least 80% full.", "数据配额已使用 80% 以上。"],
   alarm_snapshot_failing: ["Snapshots are failing on this node.", "当前节点的快照操作失败。"],
   alarm_high_latency: ["The latency between nodes is high.", "节点之间的网络延迟过高。"],

@@ -59,6 +59,7 @@ export const ERRORS = {
   errorNamespaceNotFound: ["The namespace does not exist.", "命名空间不存在。"],
   errorServiceNotFound: ["The service does not exist.", "服务不存在。"],
   errorInstanceNotFound: ["The instance does not exist.", "实例不存在。"],
+  errorRolloutNotFound: ["Rollout #{name} does not exist or is no longer retained.", "发布单 #{name} 不存在或已被清理。"],
   errorExists: ["The resource already exists.", "资源已存在。"],
   errorUserExists: ['User "{name}" already exists.', "用户“{name}”已存在。"],
   errorRoleBindingExists: ['The user already has the role "{name}".', "该用户已绑定角色“{name}”。"],

@@ -95,6 +95,7 @@ export const PROBLEMS = {
   ],
   remedy_broken_link: ["Check the firewall rules and routes.", "检查防火墙规则和路由。"],
   remedy_store_failing: ["Free space in the data directory.", "释放数据目录所在磁盘的空间。"],
+  remedy_store_kept: ["Delete its directory when you no longer need it.", "不再需要该副本时，请删除其目录。"],
   remedy_data_quota: ["Delete unused data, or raise the quota.", "删除不再使用的数据，或提高配额。"],
   remedy_snapshot_failing: ["Free space or repair the disk.", "释放空间或修复磁盘。"],
   remedy_high_latency: ["Reduce the latency, or raise the election timeouts.", "降低网络延迟，或调大选举超时。"],

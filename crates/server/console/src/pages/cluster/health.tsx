@@ -59,6 +59,7 @@ export const ALARM_CODES = [
   "data_diverged",
   "broken_link",
   "store_failing",
+  "store_kept",
   "data_quota",
   "snapshot_failing",
   "high_latency",

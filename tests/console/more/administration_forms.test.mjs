@@ -258,3 +258,44 @@ test("the audit log names and finds approvals, freezes, instance changes and rev
   }
   await close();
 });
+
+test("the resource filter tells approvals apart by config, and revocations by user", async () => {
+  const namespace = "filtered";
+  await createNamespace(server, namespace);
+  const rules = { namespaceId: namespace, groupName: "QUORATE", type: "json" };
+  await server.publish("policy.json", '{"rules": [{"approvals": 1}]}', rules);
+  for (const name of ["wanted", "other"]) {
+    await createUser(server, name, { "filtered:*:*": "rv" });
+    const publish = { namespace, group: "G", dataId: `${name}.txt`, content: "a" };
+    const { id } = await postJson(server, "/quorate/v1/rollouts", { changes: [{ publish }] });
+    await postAs(server, name, `/quorate/v1/rollouts/${id}/approve`, {});
+    await changeAccess(server, { addToken: { name, roles: null, seconds: 3600 } });
+    const { tokens } = await sendJson(server, "GET", "/quorate/v1/access");
+    await changeAccess(server, { revokeToken: { id: tokens.find((it) => it.name === name).id } });
+  }
+  const { page, close } = await world.enter("/console/audit");
+  const rows = (resource) => page.getByRole("row").filter({ has: page.locator("td.grow", { hasText: resource }) });
+  for (const action of ["rollout approve", "token revoke"]) {
+    await page.goto(`/console/audit?${new URLSearchParams({ action })}`);
+    await rows("other").waitFor();
+    await field(page, "Resource").fill("wanted");
+    await rows("other").waitFor({ state: "detached" });
+    await rows("wanted").getByRole("cell", { name: action, exact: true }).waitFor();
+  }
+  await close();
+});
+
+test("the audit log shows a repeated login before the removal of its user", async () => {
+  await createUser(server, "leaver");
+  for (let count = 0; count < 2; count++) {
+    await server.request("POST", "/v3/auth/user/login", { username: "leaver", password: PASSWORD });
+  }
+  await changeAccess(server, { removeUser: { name: "leaver" } });
+  const { page, close } = await world.enter("/console/audit");
+  const rows = page.getByRole("row").filter({ hasText: "leaver" });
+  await rows.filter({ hasText: "user remove" }).waitFor();
+  const actions = await rows.locator(".audit-action").allInnerTexts();
+  // The newest record is first.
+  assert.deepEqual(actions.map((it) => it.trim()), ["user remove", "login", "login", "user add"]);
+  await close();
+});

@@ -1,1 +1,1 @@
-import{Ua as e,Xi as t}from"./app.js";function n({label:n,columns:r,children:i,...a}){return t(`table`,{"aria-label":n,...a,children:[t(`thead`,{children:t(`tr`,{children:r.map(n=>t(`th`,{children:e(n)},n))})}),t(`tbody`,{children:i})]})}export{n as t};
+import{ea as e,qa as t}from"./app.js";function n({label:n,columns:r,children:i,...a}){return e(`table`,{"aria-label":n,...a,children:[e(`thead`,{children:e(`tr`,{children:r.map(n=>e(`th`,{children:t(n)},n))})}),e(`tbody`,{children:i})]})}export{n as t};

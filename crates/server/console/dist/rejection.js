@@ -1,0 +1,1 @@
+import{eo as e,qa as t}from"./app.js";function n(n,r){let[i,a]=e(),o=e=>JSON.stringify(n[e]),s=(e,n)=>(a({field:e,input:o(e),message:n}),Error(t(`correctMarkedField`)));return{errorOf:e=>i?.field===e&&i.input===o(e)?i.message:void 0,reject:s,explain:e=>{let t=r?.(e);throw t&&Object.hasOwn(n,t.field)?s(t.field,t.message):e}}}export{n as t};

@@ -101,16 +101,14 @@ for (const [namespace, isProtected, restarts] of [
     const { dialog, read, close } = await openRevert(namespace, { changes }, isProtected && "approver");
     assert.equal(await dialog.getByLabel(RESTART).isChecked(), false);
     if (restarts) await dialog.getByLabel(RESTART).check();
-    const isMarked = isProtected || restarts;
-    assert.equal(await dialog.getByText("will still show as completed").count(), isMarked ? 0 : 1);
     await confirm(dialog, "Revert");
     assert.equal(await served(namespace, "app.yaml"), restarts ? "a: gray\n" : "a: regular\n");
-    assert.equal((await read()).reverted !== null, isMarked);
+    assert.notEqual((await read()).reverted, null);
     await close();
   });
 }
 
-test("a revert that no rollback can replace waits until the user accepts the restart", async () => {
+test("the revert of a staged rollout removes the created config and leaves a gray release stopped", async () => {
   const namespace = "staged";
   await createNamespace(server, namespace);
   await publishWithGray(namespace, "app.yaml");
@@ -119,10 +117,9 @@ test("a revert that no rollback can replace waits until the user accepts the res
   const changes = [removal(namespace, "app.yaml"), write("updated.yaml"), write("created.yaml")];
   const strategy = { steps: [{ count: 1, bake: "1h" }, { percent: 100, bake: "1h" }] };
   const { dialog, close } = await openRevert(namespace, { changes, strategy });
-  await dialog.getByText("cannot be reverted without restarting").waitFor();
-  assert.ok(await button(dialog, "Revert").isDisabled());
-  await dialog.getByLabel("Also restart the gray releases: app.yaml (beta)").check();
+  await dialog.getByLabel("Also restart the gray releases: app.yaml (beta)").waitFor();
   await confirm(dialog, "Revert");
+  assert.equal(await served(namespace, "app.yaml"), "a: regular\n");
   assert.equal(await world.live("created.yaml", { namespaceId: namespace }), null);
   await close();
 });

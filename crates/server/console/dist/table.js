@@ -1,1 +1,1 @@
-import{ea as e,qa as t}from"./app.js";function n({label:n,columns:r,children:i,...a}){return e(`table`,{"aria-label":n,...a,children:[e(`thead`,{children:e(`tr`,{children:r.map(n=>e(`th`,{children:t(n)},n))})}),e(`tbody`,{children:i})]})}export{n as t};
+import{$i as e,Ka as t}from"./app.js";function n({label:n,columns:r,children:i,...a}){return e(`table`,{"aria-label":n,...a,children:[e(`thead`,{children:e(`tr`,{children:r.map(n=>e(`th`,{children:t(n)},n))})}),e(`tbody`,{children:i})]})}export{n as t};

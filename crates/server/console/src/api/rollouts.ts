@@ -83,15 +83,24 @@ export async function getRolloutDiff(id: number, reveal: boolean, signal?: Abort
 /** The number of rollouts that this tab has acted on. The server sends the console no events for rollouts. */
 export const rolloutActionCount = createSignal(0);
 
+export interface ActionOptions {
+  reason?: string;
+  skipsSteps?: boolean;
+  keepsGrayWithdrawn?: boolean;
+}
+
 export async function actOnRollout(
   id: number,
   action: RolloutAction,
-  reason = "",
-  skipsSteps = false,
+  { reason, skipsSteps, keepsGrayWithdrawn }: ActionOptions = {},
 ): Promise<Rollout> {
   const rollout = await requestJson("POST", `${PATH}/{id}/${action}`, {
     path: { id },
-    json: { reason: reason || undefined, skipSteps: skipsSteps || undefined },
+    json: {
+      reason: reason || undefined,
+      skipSteps: skipsSteps || undefined,
+      keepGrayWithdrawn: keepsGrayWithdrawn || undefined,
+    },
   });
   rolloutActionCount.value += 1;
   return rollout;

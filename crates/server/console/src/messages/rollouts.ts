@@ -233,14 +233,6 @@ export const ROLLOUTS = {
     "所有客户端将立即获得新版本，剩余批次及其门禁将被跳过。",
   ],
   effect_revert: ["All clients receive the previous version now.", "所有客户端将立即恢复为上一版本。"],
-  revertIsRollback: [
-    "To leave the gray releases stopped, the changes are undone with a rollback. The rollout will still show as completed.",
-    "为使灰度发布保持停止，将通过回滚撤销这些变更。发布单仍会显示为已完成。",
-  ],
-  revertNeedsGray: [
-    "This rollout cannot be reverted without restarting these gray releases. To leave them stopped, undo its changes on the Changes page.",
-    "撤销此发布单必须同时恢复这些灰度发布。如需保持停止，请在变更记录页面撤销其变更。",
-  ],
   revertRollout: ["Revert rollout #{id}", "撤销发布单 #{id}"],
   revertsRollout: ["This reverts rollout #{id}, which needs no approval.", "将撤销发布单 #{id}，无需审批。"],
   revertAlsoChanges: [

@@ -199,7 +199,8 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
     trackDelivery(delivery).catch(() => undefined);
   };
   const revert = async ({ id }: Rollout) => {
-    finish((await actOnRollout(id, "revert", note.trim())).revision);
+    const keepsGrayWithdrawn = withdrawn.length > 0 && !restartsGray;
+    finish((await actOnRollout(id, "revert", { reason: note.trim(), keepsGrayWithdrawn })).revision);
     showToast(t("rolloutDone_revert", { name: rolloutName(id) }));
   };
 
@@ -235,8 +236,7 @@ function Confirmation({ target, fact, plan, revertible, isRevealed, ...props }: 
       otherAction={
         revertible && {
           label: t("revertRollout", { id: String(revertible.id) }),
-          // A revert always restarts the gray releases.
-          isReady: isValidNote(note) && (restartsGray || withdrawn.length === 0),
+          isReady: isValidNote(note),
           onDone: () => revert(revertible),
         }
       }

@@ -4,7 +4,13 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { hasErrorCode } from "../../api/client.ts";
-import { actOnRollout, awaitsReview, type Rollout, type RolloutAction } from "../../api/rollouts.ts";
+import {
+  type ActionOptions,
+  actOnRollout,
+  awaitsReview,
+  type Rollout,
+  type RolloutAction,
+} from "../../api/rollouts.ts";
 import { Alert } from "../../components/alert.tsx";
 import { Checkbox } from "../../components/checkbox.tsx";
 import { ConfirmDialog } from "../../components/dialog.tsx";
@@ -70,23 +76,17 @@ function approvalEffect(rollout: Rollout): string {
 interface ConfirmationProps {
   rollout: Rollout;
   choice: Confirmed;
-  onConfirm: (reason: string, skipsSteps: boolean) => Promise<void>;
-  onChanged: () => void;
+  onConfirm: (options: ActionOptions) => Promise<void>;
   onClose: () => void;
 }
 
-function Confirmation({ rollout, choice, onConfirm, onChanged, onClose }: ConfirmationProps): JSX.Element {
+function Confirmation({ rollout, choice, onConfirm, onClose }: ConfirmationProps): JSX.Element {
   const [reason, setReason] = useState("");
   const [skipsSteps, setSkipsSteps] = useState(false);
   // The page keeps polling the rollout while the dialog is open.
   const isOffered = offeredChoices(rollout).has(choice);
   const effect = choice === "approve" ? approvalEffect(rollout) : t(`effect_${choice}`);
   const gray = useGrayChoice(rollout, choice === "revert" && isOffered);
-  const confirm = async () => {
-    if (gray.rollBackInstead === undefined) return await onConfirm(reason.trim(), skipsSteps);
-    await gray.rollBackInstead(reason.trim()).finally(onChanged);
-    showToast(t("rolloutDone_revert", { name: rolloutName(rollout.id) }));
-  };
   return (
     <ConfirmDialog
       title={t(`confirm_${choice}`, { id: String(rollout.id) })}
@@ -94,7 +94,7 @@ function Confirmation({ rollout, choice, onConfirm, onChanged, onClose }: Confir
       facts={[namespaceFact(rollout.namespace), { label: t("dataId"), value: changeSummary(rollout), isCode: true }]}
       isDangerous={choice !== "approve" && choice !== "promote" && choice !== "waive"}
       isReady={isOffered && gray.isReady && isValidNote(reason)}
-      onDone={confirm}
+      onDone={() => onConfirm({ reason: reason.trim(), skipsSteps, keepsGrayWithdrawn: gray.keepsWithdrawn })}
       onClose={onClose}
     >
       {choice === "approve" && rollout.rolledBackBefore !== undefined && (
@@ -118,8 +118,8 @@ function Confirmation({ rollout, choice, onConfirm, onChanged, onClose }: Confir
 export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onChanged: () => void }): JSX.Element {
   const [confirming, setConfirming] = useState<Confirmed | undefined>(undefined);
   const offered = offeredChoices(rollout);
-  const perform = async (choice: Choice, reason = "", skipsSteps = false) => {
-    await actOnRollout(rollout.id, toAction(choice), reason, skipsSteps)
+  const perform = async (choice: Choice, options?: ActionOptions) => {
+    await actOnRollout(rollout.id, toAction(choice), options)
       .catch((cause: unknown) => {
         // A revert can also fail for a reason that the page does not show, such as a trimmed history.
         const isOutdated = hasErrorCode(cause, "rollout_state") && choice !== "revert";
@@ -143,8 +143,7 @@ export function RolloutActions({ rollout, onChanged }: { rollout: Rollout; onCha
         <Confirmation
           rollout={rollout}
           choice={confirming}
-          onConfirm={(reason, skipsSteps) => perform(confirming, reason, skipsSteps)}
-          onChanged={onChanged}
+          onConfirm={(options) => perform(confirming, options)}
           onClose={() => setConfirming(undefined)}
         />
       )}

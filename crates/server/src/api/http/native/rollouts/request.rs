@@ -91,6 +91,9 @@ pub(super) struct RolloutActionBody {
     /// Only for a revert: make every check, write nothing, and return the rollout as it is.
     #[serde(default, rename = "dryRun")]
     is_dry_run: bool,
+    /// Only for a revert: do not restart the gray releases that the rollout's deletions withdrew.
+    #[serde(default, rename = "keepGrayWithdrawn")]
+    keeps_gray_withdrawn: bool,
     /// One line without control characters.
     #[cfg_attr(test, schemars(length(max = MAX_NOTE_CHARS)))]
     reason: Option<String>,
@@ -134,20 +137,17 @@ pub(super) fn action<'a>(
 ) -> Result<ParsedAction<'a>, RolloutError> {
     let body: Option<RolloutActionBody> =
         if bytes.trim_ascii().is_empty() { None } else { parse_json(bytes)? };
-    let RolloutActionBody { skips_steps, is_dry_run, reason, user } = body.unwrap_or_default();
+    let RolloutActionBody { skips_steps, is_dry_run, keeps_gray_withdrawn, reason, user } =
+        body.unwrap_or_default();
     if is_dry_run && action != RolloutAction::Revert {
         return Err(RolloutError::invalid("dryRun", "applies only to a revert"));
     }
+    if keeps_gray_withdrawn && action != RolloutAction::Revert {
+        return Err(RolloutError::invalid("keepGrayWithdrawn", "applies only to a revert"));
+    }
     let source = author(caller, ip, reason.as_deref(), user)?;
     Ok(ParsedAction {
-        action: ActionRequest {
-            id,
-            action,
-            caller,
-            source,
-            skips_steps,
-            keeps_gray_withdrawn: false,
-        },
+        action: ActionRequest { id, action, caller, source, skips_steps, keeps_gray_withdrawn },
         mode: WriteMode::from_dry_run(is_dry_run),
     })
 }

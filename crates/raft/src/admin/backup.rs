@@ -13,6 +13,7 @@ use quorate_core::store::snapshot::{self, SnapshotFileInfo};
 use tokio::sync::Mutex;
 
 use crate::host::Host;
+use crate::node::base_parts::NodeContext;
 use crate::snapshot::SnapshotDir;
 
 /// Maximum number of retained backups. A new backup evicts the oldest.
@@ -79,13 +80,14 @@ pub(crate) struct BackupDir {
 }
 
 impl BackupDir {
-    pub(crate) fn new(
-        path: PathBuf,
-        host: Host,
-        store: Arc<Store>,
-        snapshots: Arc<SnapshotDir>,
-    ) -> Self {
-        Self { path, host, store, snapshots, writing: Arc::default() }
+    pub(crate) fn new(context: &NodeContext, path: PathBuf) -> Self {
+        Self {
+            path,
+            host: context.tasks.host().clone(),
+            store: Arc::clone(&context.replica.store),
+            snapshots: Arc::clone(&context.replica.snapshots),
+            writing: Arc::default(),
+        }
     }
 
     /// Writes a backup of the applied state, and retains it for download.

@@ -104,9 +104,8 @@ impl NodeState {
         let read_index = Arc::new(ReadIndex::new(&context));
         let changer = Arc::new(MembershipChanger::new(&context, &handshaker, &transfer, &proposer));
         let queries = Arc::new(QueryHandlerSlot::default());
-        let snapshots = Arc::clone(&context.replica.snapshots);
         let snapshotter = Arc::new(Snapshotter::new(&context, &network.snapshot_transfers));
-        let receiver = Arc::new(SnapshotReceiver::new(&snapshots));
+        let receiver = Arc::new(SnapshotReceiver::new(&context.replica.snapshots));
         let handlers = PeerHandlers {
             handshaker: Arc::clone(&handshaker),
             joins: JoinHandler::new(&context, &handshaker, &changer),
@@ -187,12 +186,7 @@ impl NodeState {
             instances,
             queries,
             snapshotter,
-            backups: Arc::new(BackupDir::new(
-                settings.data_dir.join("backup"),
-                settings.host.clone(),
-                Arc::clone(&context.replica.store),
-                snapshots,
-            )),
+            backups: Arc::new(BackupDir::new(&context, settings.data_dir.join("backup"))),
             streamed_backups,
             rotator,
             peer_service: Arc::new(PeerService::new(&context, handlers)),

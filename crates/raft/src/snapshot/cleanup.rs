@@ -50,10 +50,10 @@ impl SnapshotDir {
         }
     }
 
-    /// Discards the files that an earlier attempt has left. Blocking.
+    /// Discards the unlisted parts that an earlier attempt has left. Blocking.
     pub(crate) fn retry_pruning(&self) {
-        if self.verified().is_some() {
-            self.prune(&self.naming.lock());
+        if let Err(error) = self.discard_unlisted_parts(&self.naming.lock()) {
+            tracing::warn!(%error, "failed to delete old snapshot parts");
         }
     }
 

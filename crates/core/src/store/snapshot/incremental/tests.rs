@@ -190,7 +190,8 @@ fn old_part_is_rewritten_only_if_it_has_a_removed_entry() {
         assert!(!snapshots.is_overdue());
         assert_eq!(snapshots.take(), parts);
 
-        snapshots.evict(&ids[..1]);
+        // The first update records the same content as the creation.
+        snapshots.evict(&ids[..2]);
         snapshots.now = LogTime(shift(created, age - 1));
         assert!(!snapshots.is_overdue());
         assert_eq!(snapshots.take(), parts);
@@ -298,8 +299,8 @@ fn backup_copies_whole_blocks_and_has_no_removed_entry() {
     let mut snapshots = Snapshots::new();
     let ids = snapshots.publish(1, 30, LARGE);
     snapshots.take();
-    let [removed, kept, copied] = [0, 1, 15].map(|at| snapshots.marker(ids[at]));
-    snapshots.evict(&ids[..1]);
+    let [removed, kept, copied] = [0, 2, 15].map(|at| snapshots.marker(ids[at]));
+    snapshots.evict(&ids[..2]);
     let backup = snapshots.backup();
     assert!(!contains(&backup, &removed));
     // Entries from the state follow the copied blocks.

@@ -37,6 +37,7 @@ mod stopped;
 mod store;
 pub(crate) mod watermark;
 mod writer;
+mod zero_fill;
 
 #[cfg(test)]
 mod tests;
@@ -61,6 +62,7 @@ use segment::PreallocatedFile;
 use space::SpaceTracker;
 use state::LogIndexState;
 use writer::{LogWriter, PreparedSegment, SegmentState, WriteBatch};
+use zero_fill::ZeroFill;
 
 /// The file that a process locks while it has the log open.
 pub(crate) const LOCK_FILE: &str = "LOCK";
@@ -380,6 +382,7 @@ fn open_on(
         latency: Mutex::default(),
         watermark: OnceLock::new(),
     });
+    let is_new = tail.is_none();
     let (segment, offset, is_sealed) = match tail {
         Some(tail) => {
             tail.repair(&disk)?;
@@ -402,6 +405,7 @@ fn open_on(
         capacity: metadata.len(),
         offset,
         synced: offset,
+        zero_fill: ZeroFill::new(if is_new { metadata.len() } else { offset }),
         segment_state,
         next_index,
         last,

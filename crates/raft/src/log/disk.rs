@@ -3,10 +3,11 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 #[cfg(test)]
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use quorate_core::file_io;
@@ -23,7 +24,7 @@ pub(super) struct LogDisk {
     pub(super) faults: Arc<Faults>,
 }
 
-/// The faults that a test injects.
+/// The faults that a test injects, and the writes that it observes.
 #[cfg(test)]
 #[derive(Debug, Default)]
 pub(super) struct Faults {
@@ -31,6 +32,8 @@ pub(super) struct Faults {
     pub(super) sync: AtomicBool,
     /// Writes to segments return ENOSPC.
     pub(super) full: AtomicBool,
+    /// The number of zeros that were written.
+    pub(super) zeros: AtomicU64,
 }
 
 impl LogDisk {
@@ -83,6 +86,17 @@ impl LogDisk {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.host.write_at(file, bytes, offset)
+    }
+
+    /// Fills `range` with zeros, in one write.
+    pub(super) fn write_zeros(&self, file: &File, range: Range<u64>) -> io::Result<()> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let zeros = vec![0; usize::try_from(range.end - range.start).map_err(io::Error::other)?];
+        #[cfg(test)]
+        self.faults.zeros.fetch_add(range.end - range.start, Ordering::SeqCst);
+        self.write_at(file, &zeros, range.start)
     }
 
     /// Extends the empty `file` to `bytes` of zeros without writing them. Returns false if the file

@@ -23,6 +23,7 @@ use super::corruption::LogCorruption;
 use super::disk::{LogDisk, is_resource_exhausted};
 use super::record;
 use super::segment_encryption::SegmentEncryption;
+use super::zero_fill;
 use crate::types::LogIndex;
 
 /// Size of the header at the start of a segment file.
@@ -277,18 +278,15 @@ pub(super) fn zero(
     end: u64,
     should_continue: impl Fn() -> bool,
 ) -> io::Result<()> {
-    const CHUNK_BYTES: usize = 1 << 20;
-    let zeros = vec![0; CHUNK_BYTES];
     let mut offset = start;
     while offset < end {
         if !should_continue() {
             return Err(io::ErrorKind::Interrupted.into());
         }
-        let len = usize::try_from(end - offset)
-            .map_or(CHUNK_BYTES, |remaining| remaining.min(CHUNK_BYTES));
-        disk.write_at(file, zeros.get(..len).unwrap_or(&zeros), offset)?;
+        let chunk_end = end.min(offset + u64::from(zero_fill::CHUNK_BYTES));
+        disk.write_zeros(file, offset..chunk_end)?;
         disk.host.sync(file)?;
-        offset += len as u64;
+        offset = chunk_end;
     }
     Ok(())
 }

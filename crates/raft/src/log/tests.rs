@@ -21,6 +21,7 @@ mod golden;
 mod missing_files;
 mod model;
 mod openraft_suite;
+mod zeros;
 
 type Flushed = <OneshotOf<TypeConfig> as Oneshot>::Receiver<io::Result<()>>;
 

@@ -26,6 +26,7 @@ use super::record::{PendingRecord, RECORD_HEADER_BYTES, RecordKind};
 use super::segment::{PreallocatedFile, Segment, SegmentHeader};
 use super::segment_encryption::SegmentEncryption;
 use super::state::{EntryLocation, Placement};
+use super::zero_fill::ZeroFill;
 use super::{LogError, SharedLog};
 use crate::types::{LogId, LogIndex, TypeConfig, Vote};
 
@@ -49,6 +50,7 @@ pub(super) struct LogWriter {
     pub(super) offset: u64,
     /// The offset up to which the segment is durable.
     pub(super) synced: u64,
+    pub(super) zero_fill: ZeroFill,
     /// The vote, commit position and purge position to write at the start of the next segment.
     pub(super) segment_state: SegmentState,
     pub(super) next_index: LogIndex,
@@ -165,6 +167,7 @@ impl LogWriter {
         // Also sync before deleting segments, because the record of their purge must be durable
         // first.
         if self.batch.needs_sync || !emptied.is_empty() {
+            self.fill_ahead()?;
             self.sync().await?;
             self.raise_watermark().await?;
         }
@@ -285,8 +288,7 @@ impl LogWriter {
             .await?;
             self.offset += len as u64;
             self.shared.gauges.set_extent(self.capacity, self.offset);
-            // Wait until the log grows, so that a quiet node does not write a segment of zeros.
-            if self.offset > self.capacity / 4 {
+            if self.zero_fill.wants_next_segment(self.offset, self.capacity) {
                 self.preallocator.request_fill();
             }
             self.shared.metrics.appended_bytes.inc_by(len as u64);
@@ -305,6 +307,17 @@ impl LogWriter {
         }
         state.evict(self.shared.options.cache_bytes);
         Ok(())
+    }
+
+    /// Writes the zeros that should share the next fsync. Without them, later fsyncs are only slower.
+    fn fill_ahead(&mut self) -> Result<(), LogError> {
+        let zeros = self.zero_fill.before_sync(self.synced..self.offset, self.capacity);
+        match self.disk.write_zeros(&self.segment.file, zeros) {
+            Err(error) if !disk::is_resource_exhausted(&error) => {
+                Err(self.io_error("write", error))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Syncs the segment. A failure is fatal: the dirty pages may be lost, so the sync must not be
@@ -341,6 +354,7 @@ impl LogWriter {
         self.preallocator.request(segment.header.sequence + 1);
         self.segment = segment;
         self.capacity = preallocated.bytes;
+        self.zero_fill.enter_segment(if preallocated.needs_fill { offset } else { self.capacity });
         // The newest segment is never deleted, so the previous one may already be fully purged.
         // Check for deletable segments after this batch.
         self.batch.may_free = true;

@@ -9,32 +9,34 @@
 //! truncated, because the Raft log replays them. The state header's checksum over all entries
 //! detects records lost in a power failure.
 //!
-//! When more than half of the data is garbage, the oldest file is compacted: its live records are
-//! appended to the newest file, and then it is deleted. Always choosing the oldest file ensures
-//! that a tombstone never precedes a copy of its entry, so tombstones can be dropped with their
-//! file.
+//! When the oldest file is nearly all garbage, or more than half of all data is, that file is
+//! compacted: its live records are appended to the newest file, and then it is deleted. Always
+//! choosing the oldest file ensures that a tombstone never precedes a copy of its entry, so
+//! tombstones can be dropped with their file.
 
 mod appender;
+mod layout;
+mod load;
 mod record;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
-use std::io;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(in crate::store) use self::appender::HistoryAppender;
+use self::layout::{file_path, files, open_file};
+pub(super) use self::load::read;
 pub use self::record::history_file_key;
 pub(in crate::store) use self::record::{FileRecord, HistoryKeys, RecordLocation};
-use self::record::{HistoryFile, RecordReader, ScannedRecord};
+use self::record::{HistoryFile, RecordReader};
 use super::{StorageError, directory};
-use crate::encryption::Keys;
 use crate::failpoint;
-use crate::file_io::{at_path, retry_on_fd_exhaustion};
 use crate::store::HistoryEntry;
 use crate::store::id_map::IdMap;
 
-const FILE_NAME: &str = "history";
+/// The oldest file is nearly all garbage when at most this fraction of it is live.
+const NEARLY_DEAD_FRACTION: u64 = 16;
 /// Temporary file that an earlier release used when rewriting its single history file.
 const LEGACY_TEMP_FILE: &str = "history.new";
 
@@ -48,9 +50,7 @@ pub(super) struct HistoryFiles {
     /// All files except the newest, with their sizes, oldest first.
     older: VecDeque<(Arc<HistoryFile>, u64)>,
     newest: HistoryAppender,
-    /// The history entries that have not been removed, by ID.
-    live: IdMap<LiveEntry>,
-    live_bytes: u64,
+    live: LiveEntries,
     /// During compaction, the IDs that may still need to be copied out of the oldest file.
     to_copy: Option<std::vec::IntoIter<u64>>,
     /// Deleted files that are still open, with the bytes that each still occupies on disk.
@@ -65,71 +65,33 @@ struct LiveEntry {
     file: u32,
 }
 
-/// Returns the path of a history file. File 0 keeps the name that earlier releases used for their
-/// single file.
-fn file_path(dir: &Path, number: u32) -> PathBuf {
-    match number {
-        0 => dir.join(FILE_NAME),
-        number => dir.join(format!("{FILE_NAME}.{number:08}")),
-    }
+/// The history entries that have not been removed.
+#[derive(Debug, Default)]
+struct LiveEntries {
+    by_id: IdMap<LiveEntry>,
+    /// The total length of their records, by file number.
+    file_bytes: BTreeMap<u32, u64>,
 }
 
-/// Lists the history files in a directory, oldest first.
-fn files(dir: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        let name = path.file_name().and_then(|name| name.to_str()?.strip_prefix(FILE_NAME));
-        let number = match name {
-            Some("") => Some(0),
-            Some(rest) => rest.strip_prefix('.').and_then(|number| number.parse().ok()),
-            None => None,
-        };
-        files.extend(number.map(|number| (number, path)));
-    }
-    files.sort_unstable();
-    Ok(files)
-}
-
-fn open_file(path: &Path, number: u32, keys: &Keys) -> Result<Arc<HistoryFile>, StorageError> {
-    let file = retry_on_fd_exhaustion(|| File::options().read(true).write(true).open(path))
-        .map_err(at_path(path))?;
-    Ok(Arc::new(HistoryFile::open(file, number, path, keys)?))
-}
-
-/// Loads the history entries as of log index `applied`, sorted by ID. Their payloads stay on disk.
-/// Entries up to ID `floor_id` are known to be removed, so their records are not decoded. Also
-/// returns whether reading stopped at the end of the newest file instead of at a damaged or later record.
-pub(super) fn read(
-    dir: &Path,
-    applied: Option<u64>,
-    floor_id: u64,
-    keys: &Keys,
-) -> Result<(Vec<Arc<HistoryEntry>>, bool), StorageError> {
-    let mut entries = BTreeMap::new();
-    let mut is_at_end = false;
-    let files = files(dir)?;
-    let newest = files.last().map(|(number, _)| *number);
-    for (number, path) in files {
-        let mut reader = RecordReader::open(open_file(&path, number, keys)?, 0, applied);
-        while let Some(ScannedRecord { id, location, stored }) =
-            reader.next().map_err(at_path(&path))?
-        {
-            if stored.is_empty() {
-                entries.remove(&id);
-            } else if id > floor_id {
-                let row = location.file.decrypt(id, stored, &path)?;
-                // A later record with the same ID is a copy made by compaction.
-                entries.insert(id, Arc::new(HistoryEntry::on_disk(&row, location)?));
-            }
-        }
-        // An older file was synced before the next one was created, so it cannot lose its tail.
-        is_at_end = Some(number) == newest && reader.is_at_end().map_err(at_path(&path))?;
-        if reader.needs_truncation()? {
-            break;
+impl LiveEntries {
+    /// Adds an entry, or moves it to another file.
+    fn insert(&mut self, live: LiveEntry) {
+        *self.file_bytes.entry(live.file).or_default() += u64::from(live.bytes);
+        if let Some(before) = self.by_id.insert(live.entry.id, live) {
+            self.release(&before);
         }
     }
-    Ok((entries.into_values().collect(), is_at_end))
+
+    /// Removes an entry, and returns whether it was live.
+    fn remove(&mut self, id: u64) -> bool {
+        self.by_id.remove(id).inspect(|removed| self.release(removed)).is_some()
+    }
+
+    fn release(&mut self, record: &LiveEntry) {
+        if let Some(bytes) = self.file_bytes.get_mut(&record.file) {
+            *bytes -= u64::from(record.bytes);
+        }
+    }
 }
 
 impl HistoryFiles {
@@ -150,8 +112,7 @@ impl HistoryFiles {
             file_bytes,
             older: VecDeque::new(),
             newest,
-            live: IdMap::default(),
-            live_bytes: 0,
+            live: LiveEntries::default(),
             to_copy: None,
             unlinked: Vec::new(),
         }
@@ -167,8 +128,7 @@ impl HistoryFiles {
         keys: HistoryKeys,
     ) -> Result<Self, StorageError> {
         directory::remove_file(&dir.join(LEGACY_TEMP_FILE))?;
-        let mut live = IdMap::default();
-        let mut live_bytes = 0;
+        let mut live = LiveEntries::default();
         let mut existing: BTreeMap<u32, Arc<HistoryFile>> = BTreeMap::new();
         // `validated` becomes the (file number, offset) at which the last live record ends. Loading
         // already checked everything before it, so only the rest is read again.
@@ -180,8 +140,7 @@ impl HistoryFiles {
             let file = location.file.number;
             let bytes = location.bytes;
             validated = validated.max((file, location.end()));
-            live_bytes += u64::from(bytes);
-            live.insert(entry.id, LiveEntry { entry, bytes, file });
+            live.insert(LiveEntry { entry, bytes, file });
             existing.entry(file).or_insert(location.file);
         }
         let mut older = VecDeque::new();
@@ -218,7 +177,7 @@ impl HistoryFiles {
             }
             None => HistoryAppender::create(&file_path(dir, 0), 0, &keys)?,
         };
-        Ok(Self { older, live, live_bytes, ..Self::new(dir, file_bytes, newest, keys) })
+        Ok(Self { older, live, ..Self::new(dir, file_bytes, newest, keys) })
     }
 
     /// Updates the path after the directory was renamed.
@@ -235,18 +194,15 @@ impl HistoryFiles {
         index: u64,
     ) -> Result<(), StorageError> {
         let bytes = self.newest.put(entry, index)?;
-        let live = LiveEntry { entry: Arc::clone(entry), bytes, file: self.newest.file.number };
-        self.live_bytes += u64::from(bytes);
-        let before = self.live.insert(entry.id, live);
-        self.live_bytes -= before.map_or(0, |before| u64::from(before.bytes));
+        let file = self.newest.file.number;
+        self.live.insert(LiveEntry { entry: Arc::clone(entry), bytes, file });
         Ok(())
     }
 
     /// Buffers a tombstone for history entry `id`, marked with Raft log index `index`.
     pub(super) fn remove(&mut self, id: u64, index: u64) -> Result<(), StorageError> {
         // An entry that never reached these files needs no tombstone.
-        if let Some(removed) = self.live.remove(id) {
-            self.live_bytes -= u64::from(removed.bytes);
+        if self.live.remove(id) {
             self.newest.put_tombstone(id, index)?;
         }
         Ok(())
@@ -283,7 +239,7 @@ impl HistoryFiles {
         records: impl Iterator<Item = &'a Arc<HistoryEntry>>,
         index: u64,
     ) -> Result<(), StorageError> {
-        let existing: Vec<u64> = self.live.values().map(|live| live.entry.id).collect();
+        let existing: Vec<u64> = self.live.by_id.values().map(|live| live.entry.id).collect();
         let mut existing = existing.into_iter().peekable();
         for entry in records {
             while let Some(removed) = existing.next_if(|id| *id < entry.id) {
@@ -329,9 +285,20 @@ impl HistoryFiles {
         self.older.iter().map(|(_, bytes)| bytes).sum::<u64>() + self.newest.end
     }
 
-    /// Returns the total size above which compaction starts.
-    pub(super) const fn compaction_threshold(&self) -> u64 {
-        2 * (self.live_bytes + self.file_bytes)
+    /// Returns the bytes by which the garbage exceeds the live records and two files.
+    pub(super) fn excess_garbage(&self) -> u64 {
+        let live_bytes: u64 = self.live.file_bytes.values().sum();
+        self.bytes().saturating_sub(2 * (live_bytes + self.file_bytes))
+    }
+
+    /// Returns whether the oldest file should be compacted. Entries mostly leave in the order of
+    /// their age, so that file often frees its space for little or no copying.
+    pub(super) fn needs_compaction(&self) -> bool {
+        let is_nearly_dead = |(file, bytes): &(Arc<HistoryFile>, u64)| {
+            let live_bytes = self.live.file_bytes.get(&file.number).copied().unwrap_or_default();
+            live_bytes <= bytes / NEARLY_DEAD_FRACTION
+        };
+        self.older.front().is_some_and(is_nearly_dead) || self.excess_garbage() > 0
     }
 
     /// Copies about `max_bytes` bytes of live records from the oldest file to the newest. Returns
@@ -345,7 +312,7 @@ impl HistoryFiles {
         let mut to_copy = match self.to_copy.take() {
             Some(to_copy) => to_copy,
             None => {
-                let in_oldest = self.live.values().filter(|live| live.file == oldest);
+                let in_oldest = self.live.by_id.values().filter(|live| live.file == oldest);
                 in_oldest.map(|live| live.entry.id).collect::<Vec<_>>().into_iter()
             }
         };
@@ -354,7 +321,7 @@ impl HistoryFiles {
             && let Some(id) = to_copy.next()
         {
             // Skip entries removed since the compaction started.
-            if let Some(LiveEntry { entry, bytes, .. }) = self.live.get(id) {
+            if let Some(LiveEntry { entry, bytes, .. }) = self.live.by_id.get(id) {
                 copied += u64::from(*bytes);
                 let entry = Arc::clone(entry);
                 self.put(&entry, 0)?;
@@ -381,6 +348,7 @@ impl HistoryFiles {
     pub(super) fn delete_oldest(&mut self) -> Result<(), StorageError> {
         self.to_copy = None;
         let Some((file, bytes)) = self.older.pop_front() else { return Ok(()) };
+        self.live.file_bytes.remove(&file.number);
         directory::remove_file(&file_path(&self.dir, file.number))?;
         self.unlinked.push((file, bytes));
         failpoint::point("history-deleted");

@@ -11,12 +11,12 @@ use super::row_cipher::RowCipher;
 use super::row_files::RowFiles;
 use super::row_writer::RowWriter;
 use super::rows::{self, HEADER_KEY, HeaderRow, Totals};
-use super::sled_db::{decode_applied_index, open_db, read_extent, read_header};
+use super::sled_db::{decode_applied_index, decode_header, open_db, read_extent, read_header};
 use super::{Batch, DiskOptions, StorageError, directory};
 use crate::failpoint;
 use crate::store::{HistoryEntry, RowChange, State};
 
-/// Compaction is overdue once the history files exceed their threshold by this many bytes.
+/// Compaction is overdue once the history files have this much excess garbage.
 const OVERDUE_BYTES: u64 = 256 * 1024 * 1024;
 /// Bytes that compaction reads for each byte of new rows. If the oldest files hold only live rows,
 /// garbage then grows by at most a quarter of their size until compaction has passed them.
@@ -39,8 +39,8 @@ pub(super) struct SledTree {
     applied: Option<u64>,
     /// The changes for the next write.
     pub(super) pending: MergedBatch,
-    /// The log index of the last merged batch.
-    merged_index: u64,
+    /// The number of log entries and history entries up to the last merged batch.
+    merged_entries: u64,
     history_files: HistoryFiles,
     /// History bytes written since the last call to [`SledTree::take_history_growth`].
     history_growth: u64,
@@ -52,9 +52,9 @@ pub(super) struct SledTree {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CompactionNeed {
     NotNeeded,
-    /// The history files exceed their compaction threshold, or deleted files still occupy space.
+    /// The oldest history file needs compaction, or deleted files still occupy space.
     Due,
-    /// The history files exceed their compaction threshold by more than `OVERDUE_BYTES`.
+    /// The history files have more than `OVERDUE_BYTES` of excess garbage.
     Overdue,
 }
 
@@ -70,9 +70,8 @@ impl SledTree {
         let applied = decode_applied_index(&header)?;
         let cipher = RowCipher::open(&db, dir, &options.keys)?;
         let history_files = history(applied, cipher.history_keys(&options.keys))?;
-        let merged_index = applied.unwrap_or_default();
         let tree = Self::new(dir, options, db, cipher, totals, history_files)?;
-        Ok(Self { applied, merged_index, ..tree })
+        Ok(Self { applied, ..tree })
     }
 
     fn new(
@@ -93,7 +92,7 @@ impl SledTree {
             rows: RowWriter { files, totals },
             applied: None,
             pending: MergedBatch::default(),
-            merged_index: 0,
+            merged_entries: 0,
             history_files,
             history_growth: 0,
             row_growth: 0,
@@ -119,15 +118,16 @@ impl SledTree {
         self.applied
     }
 
-    /// Returns the log index of the last merged batch.
-    pub(super) const fn merged_index(&self) -> u64 {
-        self.merged_index
+    /// Returns a count that grows with the log and the history, and is the same on all nodes.
+    pub(super) const fn merged_entries(&self) -> u64 {
+        self.merged_entries
     }
 
     /// Buffers the history changes of a batch, and merges its other changes into `pending`.
     pub(super) fn merge(&mut self, batch: Batch) -> Result<(), StorageError> {
-        let index = decode_applied_index(&batch.header)?.unwrap_or_default();
-        self.merged_index = index;
+        let header = decode_header(&batch.header)?;
+        let index = if header.has_applied { header.applied_index } else { 0 };
+        self.merged_entries = index.wrapping_add(header.last_history);
         for change in batch.changes {
             if let RowChange::History(id, value) = &change {
                 match value {
@@ -192,11 +192,9 @@ impl SledTree {
 
     /// Returns how urgently [`Self::compact_step`] needs to run.
     pub(super) fn compaction_need(&self) -> CompactionNeed {
-        let bytes = self.history_files.bytes();
-        let max_bytes = self.history_files.compaction_threshold();
-        if bytes > max_bytes + OVERDUE_BYTES {
+        if self.history_files.excess_garbage() > OVERDUE_BYTES {
             CompactionNeed::Overdue
-        } else if bytes > max_bytes || self.history_files.has_unlinked_files() {
+        } else if self.history_files.needs_compaction() || self.history_files.has_unlinked_files() {
             CompactionNeed::Due
         } else {
             CompactionNeed::NotNeeded
@@ -216,7 +214,7 @@ impl SledTree {
     /// Runs one compaction step: frees part of an unlinked file, or copies about `max_bytes` bytes.
     pub(super) fn compact_step(&mut self, max_bytes: u64) -> Result<(), StorageError> {
         if !self.history_files.reclaim_step()?
-            && self.history_files.bytes() > self.history_files.compaction_threshold()
+            && self.history_files.needs_compaction()
             && self.history_files.compact_oldest(max_bytes)?
         {
             // After a crash, an older state header would expect entries that only this file holds.

@@ -33,10 +33,10 @@ const MAX_COMPACTION_STEP_BYTES: u64 = 16 * 1024 * 1024;
 /// Under load, a compaction step is due after this much history was written, or after
 /// [`DiskOptions::linger`].
 const COMPACTION_STEP_GROWTH_BYTES: u64 = 4 * 1024 * 1024;
-/// Length of a compaction turn, in applied log entries. Under load, the voters take turns
-/// compacting their history files. All derive the current turn from the applied index, so they need
-/// no coordination.
-const TURN_ENTRIES: u64 = 4096;
+/// Length of a compaction turn, in log entries plus history entries: one log entry can hold many
+/// writes. Under load, the voters take turns compacting their history files. All derive the current
+/// turn from the applied state, so they need no coordination.
+const TURN_ENTRIES: u64 = 8192;
 
 pub(super) struct DiskWriter {
     dir: PathBuf,
@@ -301,7 +301,7 @@ impl DiskWriter {
         }
         self.last_compaction = Some(Instant::now());
         let (position, members) = *self.shared.compaction_turn.lock();
-        let is_turn = tree.merged_index() / TURN_ENTRIES % members == position;
+        let is_turn = tree.merged_entries() / TURN_ENTRIES % members == position;
         let copied = (2 * members * tree.take_history_growth())
             .clamp(MIN_COMPACTION_STEP_BYTES, MAX_COMPACTION_STEP_BYTES);
         let should_compact = match tree.compaction_need() {

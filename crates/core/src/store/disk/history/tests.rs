@@ -2,9 +2,11 @@
 
 use proptest::prelude::*;
 
+use super::layout::FILE_NAME;
 use super::record::MAGIC;
 use super::*;
 use crate::command::Command;
+use crate::encryption::Keys;
 use crate::store::disk::fixtures::{BatchSource, noise, publish};
 
 const MIB: u64 = 1024 * 1024;
@@ -113,7 +115,7 @@ fn open_deletes_files_after_truncation_point() {
 
 /// Compacts until no work remains, as the writer thread does.
 fn compact(history_files: &mut HistoryFiles) {
-    while history_files.bytes() > history_files.compaction_threshold() {
+    while history_files.needs_compaction() {
         if history_files.compact_oldest(MIB / 2).unwrap() {
             history_files.sync().unwrap();
             history_files.delete_oldest().unwrap();
@@ -158,6 +160,57 @@ fn compaction_deletes_oldest_files_and_keeps_live_entries() {
         (0..unlinked).all(|_| history_files.reclaim_step().unwrap())
             && !history_files.has_unlinked_files()
     );
+}
+
+#[test]
+fn oldest_file_is_compacted_early_only_if_nearly_dead() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    // Each of the four files gets 32 entries.
+    let records = records(&[&[b'a'; 32 * 1024][..]; 128]);
+    let mut history_files = HistoryFiles::create(dir, MIB, HistoryKeys::default()).unwrap();
+    for entry in &records {
+        history_files.put(entry, 1).unwrap();
+        history_files.commit().unwrap();
+    }
+    for id in 1..=29 {
+        history_files.remove(id, 2).unwrap();
+    }
+    history_files.commit().unwrap();
+    assert!(!history_files.needs_compaction());
+    // The sizes of the live records must survive a restart.
+    let mut history_files = reopened(dir, MIB, 2);
+    assert!(!history_files.needs_compaction());
+    history_files.remove(30, 3).unwrap();
+    history_files.remove(31, 3).unwrap();
+    assert_eq!(history_files.excess_garbage(), 0);
+    compact(&mut history_files);
+    assert_eq!(history_files.older.front().unwrap().0.number, 1);
+    let loaded = read(dir, Some(3), 0, &Keys::default()).unwrap().0;
+    assert!(loaded.iter().map(|entry| entry.id).eq(32..=128));
+}
+
+#[test]
+fn damage_ends_loading_while_later_files_are_being_read() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path();
+    let records = records(&[b"a", b"b"]);
+    let mut history_files = HistoryFiles::create(dir, 10, HistoryKeys::default()).unwrap();
+    for entry in &records {
+        history_files.put(entry, 1).unwrap();
+        history_files.commit().unwrap();
+    }
+    // The third file has more records than its reader can queue.
+    for _ in 0..20_000 {
+        history_files.newest.put_tombstone(records[0].id, 1).unwrap();
+    }
+    history_files.commit().unwrap();
+    let (entries, is_at_end) = read(dir, Some(1), 0, &Keys::default()).unwrap();
+    assert_eq!((content(&entries[0]), entries.len(), is_at_end), (b"b".to_vec(), 1, true));
+    let second = fs::read(file_path(dir, 1)).unwrap();
+    fs::write(file_path(dir, 1), &second[..second.len() - 1]).unwrap();
+    let (entries, is_at_end) = read(dir, Some(1), 0, &Keys::default()).unwrap();
+    assert_eq!((content(&entries[0]), entries.len(), is_at_end), (b"a".to_vec(), 1, false));
 }
 
 #[derive(Debug, Clone)]
@@ -219,7 +272,7 @@ proptest! {
                     let at = durable + which.index(states.len() - durable);
                     states.truncate(at + 1);
                     history_files = reopened(dir, 400, at as u64);
-                    let loaded = history_files.live.values().map(|it| it.entry.id).collect::<Vec<_>>();
+                    let loaded = history_files.live.by_id.values().map(|it| it.entry.id).collect::<Vec<_>>();
                     prop_assert_eq!(&loaded, states.last().unwrap());
                     // Continue with the first entry that the crash lost, as a replay of the Raft
                     // log does.

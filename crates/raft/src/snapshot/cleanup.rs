@@ -76,10 +76,14 @@ impl SnapshotDir {
             unlisted.extend(is_part_name(&entry.file_name()).then(|| entry.path()));
         }
         for (_, path) in self.files()? {
-            // A snapshot that cannot be read now may need any part, and be readable later.
-            let Ok(extents) = stored_extents(&path) else { return Ok(()) };
-            for extent in extents {
-                unlisted.remove(&extent.path);
+            match stored_extents(&path) {
+                Ok(extents) => unlisted.retain(|part| extents.iter().all(|it| it.path != *part)),
+                Err(_) if unlisted.is_empty() => {}
+                // A snapshot that cannot be read now may need any part, and be readable later.
+                Err(error) => {
+                    tracing::warn!(%error, "keeping old snapshot parts while a snapshot is unreadable");
+                    return Ok(());
+                }
             }
         }
         if !unlisted.is_empty() {

@@ -330,6 +330,11 @@ impl Cluster {
         self.pids().map(process::peak_bytes).collect()
     }
 
+    /// Returns the bytes that all nodes have written to the disk since they started.
+    pub(crate) fn written_bytes(&self) -> anyhow::Result<u64> {
+        self.pids().map(process::written_bytes).sum()
+    }
+
     /// Returns the disk space that all nodes occupy.
     pub(crate) fn disk_bytes(&self) -> anyhow::Result<u64> {
         let output = Command::new("du").arg("-sk").arg(self.directory.path()).output()?;

@@ -87,7 +87,7 @@ fn main() -> anyhow::Result<()> {
     if scenario == Scenario::Features {
         return features::run(&options);
     }
-    values::prepare();
+    values::prepare(options.text.as_deref())?;
     if scenario == Scenario::Compare {
         return compare::run(&options, limit);
     }

@@ -128,6 +128,10 @@ pub(crate) struct Options {
     /// Connection mode of the etcd clients. Every HTTP client of the other systems has its own connection.
     #[arg(long, value_enum, default_value_t = EtcdConnections::Shared)]
     pub(crate) etcd_connections: EtcdConnections,
+    /// Text file of at least 4 MiB from which the values are cut, instead of generated YAML. Only its
+    /// ASCII characters are used.
+    #[arg(long)]
+    pub(crate) text: Option<PathBuf>,
     /// For `steady-state`: the nodes' `snapshot_every_bytes`, in MiB. Three times as much is written.
     #[arg(long, default_value_t = 256)]
     pub(crate) snapshot_mib: u64,

@@ -171,6 +171,13 @@ pub(crate) fn peak_bytes(pid: u32) -> anyhow::Result<u64> {
     status_bytes(&read_status(pid)?, "VmHWM:")
 }
 
+/// Returns the bytes that a process has sent to the storage layer.
+pub(crate) fn written_bytes(pid: u32) -> anyhow::Result<u64> {
+    let io = fs::read_to_string(format!("/proc/{pid}/io"))?;
+    let bytes = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
+    Ok(bytes.context("the kernel counts no I/O")?.parse()?)
+}
+
 fn read_status(pid: u32) -> anyhow::Result<String> {
     Ok(fs::read_to_string(format!("/proc/{pid}/status"))?)
 }

@@ -3,6 +3,7 @@
 //!
 //! Every round starts an empty cluster, and only one cluster runs at a time.
 
+use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -26,15 +27,18 @@ const MIN_CYCLES: usize = 2;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 /// The figures of one round.
-const FIGURES: [&str; 8] = [
+const FIGURES: [&str; 11] = [
     "ops/s while filling",
     "ops/s",
     "max ms",
     "CPU µs/op",
+    "disk writes %",
     "cycles",
     "peak MiB",
     "disk MiB",
     "restart ms",
+    "backup ms",
+    "catch-up ms",
 ];
 
 /// Runs the workload on the systems in turn, and prints the medians.
@@ -55,12 +59,13 @@ pub(crate) fn run(options: &Options) {
     let mut table = Table::new(&[["system"].as_slice(), &FIGURES].concat());
     for (kind, rounds) in systems.iter().filter(|(_, rounds)| !rounds.is_empty()) {
         let middle = |at: usize| median(rounds.iter().filter_map(|it| it.get(at).copied()));
-        let figures = (0..FIGURES.len()).map(|at| format!("{:.0}", middle(at)));
+        let figures = (0..FIGURES.len()).map(|at| format!("{:.0}", middle(at)).replace("NaN", "-"));
         table.row(std::iter::once(kind.name().to_owned()).chain(figures).collect());
     }
     table.print(&format!(
         "steady state: three nodes, {CLIENTS} clients, {KEYS} keys of {VALUE_BYTES} B; CPU of all \
-         nodes, sizes per node; cycles are snapshots or compactions"
+         nodes, sizes per node, disk writes in % of the published bytes; cycles are snapshots or \
+         compactions"
     ));
 }
 
@@ -75,7 +80,8 @@ fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]
     let started = Instant::now();
     fill.send(&cluster)?;
     let fill_rate = fill_count as f64 / started.elapsed().as_secs_f64();
-    if kind != Kind::Etcd {
+    let is_quorate = kind != Kind::Etcd;
+    if is_quorate {
         let history = control::metric(cluster.address(0)?, "quorate_history_bytes");
         let history = history.context("the node reports no history size")?;
         ensure!(history > 0.9 * HISTORY_LIMIT_BYTES as f64, "the history has only {history} B");
@@ -83,6 +89,7 @@ fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]
 
     report::progress(&format!("steady state, {}: measuring", kind.name()));
     let cpu_before = cluster.resource_usage()?.cpu;
+    let written_before = cluster.written_bytes()?;
     let ((slowest, elapsed), cycles) = count_cycles(&cluster, || {
         let started = Instant::now();
         let slowest = all.send_from(fill_count, &cluster)?;
@@ -90,16 +97,21 @@ fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]
     })?;
     ensure!(cycles >= MIN_CYCLES, "a node completed only {cycles} snapshots or compactions");
     let cpu = cluster.resource_usage()?.cpu.saturating_sub(cpu_before);
+    let written = cluster.written_bytes()?.saturating_sub(written_before);
+    let published = measured_count * VALUE_BYTES as u64;
     let nodes = cluster.addresses.len() as f64;
     Ok([
         fill_rate,
         measured_count as f64 / elapsed.as_secs_f64(),
         slowest.as_secs_f64() * 1e3,
         cpu.as_secs_f64() * 1e6 / measured_count as f64,
+        100.0 * written as f64 / nodes / published as f64,
         cycles as f64,
         mebibytes(cluster.peak_bytes()?.iter().sum()) / nodes,
         mebibytes(cluster.disk_bytes()?) / nodes,
         restart(&mut cluster)?.as_secs_f64() * 1e3,
+        if is_quorate { back_up(&cluster, options)?.as_secs_f64() * 1e3 } else { f64::NAN },
+        if is_quorate { catch_up(&mut cluster)?.as_secs_f64() * 1e3 } else { f64::NAN },
     ])
 }
 
@@ -158,6 +170,41 @@ fn restart(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     wait::until("the first write", RESTART_TIMEOUT, || {
         cluster.check_alive()?;
         Ok(cluster.write(address, KEYS, "restarted").then_some(()))
+    })?;
+    Ok(started.elapsed())
+}
+
+/// Returns the time that `quorate backup` takes to save and verify a backup.
+fn back_up(cluster: &Cluster, options: &Options) -> anyhow::Result<Duration> {
+    let file = cluster.data_dir(0).with_extension("backup");
+    let mut command = Command::new(options.quorate_binary(cluster.kind));
+    command.arg("backup").arg(&file).arg("--data-dir").arg(cluster.data_dir(0));
+    command.arg("--server").arg(format!("http://{}", cluster.address(0)?));
+    let started = Instant::now();
+    let output = command.output()?;
+    let elapsed = started.elapsed();
+    ensure!(output.status.success(), "backup failed: {}", String::from_utf8_lossy(&output.stderr));
+    std::fs::remove_file(file)?;
+    Ok(elapsed)
+}
+
+/// Starts the last node with an empty directory, and returns the time until it serves the newest write.
+fn catch_up(cluster: &mut Cluster) -> anyhow::Result<Duration> {
+    let node = cluster.addresses.len() - 1;
+    let first = cluster.address(0)?;
+    cluster.stop_node(node, true)?;
+    std::fs::remove_dir_all(cluster.data_dir(node))?;
+    wait::until("a write without the node", RESTART_TIMEOUT, || {
+        Ok(cluster.write(first, KEYS, "replaced").then_some(()))
+    })?;
+    let address = cluster.address(node)?;
+    let started = Instant::now();
+    cluster.restart_node(node)?;
+    wait::until("the new member", RESTART_TIMEOUT, || {
+        cluster.check_alive()?;
+        // Frequent requests would take CPU time from the node.
+        std::thread::sleep(Duration::from_millis(50));
+        Ok(cluster.read(address, KEYS).ok().flatten().filter(|content| content == "replaced"))
     })?;
     Ok(started.elapsed())
 }

@@ -1,7 +1,11 @@
 //! The values that every system stores: seeded text that resembles a Spring application's YAML,
-//! and compresses about as well. A repeated letter would make snapshots almost free.
+//! and compresses about as well. A repeated letter would make snapshots almost free. `--text`
+//! selects real text instead.
 
-use std::sync::LazyLock;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use anyhow::{Context as _, ensure};
 
 /// Number of digits in the stamp, a number at the start of each value that makes it unique.
 const STAMP_DIGITS: usize = 16;
@@ -20,21 +24,35 @@ const WORDS: &str = "spring cloud server redis datasource pool gateway routes di
     password secret key name group namespace path prefix type mode format limit threshold window \
     batch thread queue connect read write expire refresh token region bucket topic index";
 
-static TEXT: LazyLock<String> = LazyLock::new(generate);
+/// Minimum size of the file that `--text` names.
+const MIN_TEXT_BYTES: usize = 4 * 1024 * 1024;
 
-/// Generates the text, which would otherwise delay the first measured write.
-pub(crate) fn prepare() {
-    LazyLock::force(&TEXT);
+static TEXT: OnceLock<String> = OnceLock::new();
+
+/// Reads the text from `file` or generates it, which would otherwise delay the first measured write.
+pub(crate) fn prepare(file: Option<&Path>) -> anyhow::Result<()> {
+    let text = file.map_or_else(|| Ok(generate()), read_text)?;
+    TEXT.get_or_init(|| text);
+    Ok(())
+}
+
+fn read_text(file: &Path) -> anyhow::Result<String> {
+    let mut text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+    // A value can then be cut at any byte, and has exactly its size.
+    text.retain(|character| character.is_ascii());
+    ensure!(text.len() >= MIN_TEXT_BYTES, "{} has less than 4 MiB of ASCII text", file.display());
+    Ok(text)
 }
 
 /// Returns `size` bytes that start with `stamp`, and are the same for the same arguments.
 pub(crate) fn value(stamp: u64, size: usize) -> String {
+    let text = TEXT.get_or_init(generate);
     let mut value = format!("{stamp:0STAMP_DIGITS$}");
     let mut random = SplitMix64(stamp);
     while value.len() < size {
-        let length = (size - value.len()).min(TEXT_BYTES / 2);
-        let start = random.index(TEXT_BYTES - length);
-        value.push_str(TEXT.get(start..start + length).unwrap_or("\n"));
+        let length = (size - value.len()).min(text.len() / 2);
+        let start = random.index(text.len() - length);
+        value.push_str(text.get(start..start + length).unwrap_or("\n"));
     }
     value
 }

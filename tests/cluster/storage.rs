@@ -15,7 +15,7 @@ mod lost_files;
 mod memory_limit;
 #[cfg(target_os = "linux")]
 mod preallocation;
-mod recover;
+pub(crate) mod recover;
 mod restore_revision;
 mod s3_backup;
 mod s3_options;

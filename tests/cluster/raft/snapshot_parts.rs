@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use quorate_core::model::history::MAX_VERSIONS;
@@ -11,6 +12,7 @@ use super::upgrade::old_binary;
 use crate::harness::{Cluster, Key, Options, cluster_command, quorate, wait_until_eq};
 use crate::storage::backup::backup;
 use crate::storage::corruption::files_under;
+use crate::storage::recover::wait_for_alarm;
 use crate::storage::stopped_node::{
     contents, failed_start, snapshots, start_with_all_data, stopped_node,
 };
@@ -91,6 +93,22 @@ async fn store_and_parts_restore_each_other() {
     assert!(findings.contains("history part") && findings.contains("is missing"), "{findings}");
     let error = failed_start(&mut cluster).await;
     assert!(error.contains("no valid snapshot covers the earlier entries"), "{error}");
+}
+
+#[tokio::test]
+async fn parts_are_written_while_the_store_is_suspended() {
+    let mut cluster = Cluster::prepare_standalone(&Options::default()).await;
+    let data = cluster.nodes()[0].data_dir();
+    fs::create_dir(&data).unwrap();
+    symlink(data.with_file_name("unmounted"), data.join("sled")).unwrap();
+    cluster.start_all();
+    cluster.wait_ready().await;
+    cluster.wait_for_feature_level().await;
+    wait_for_alarm(cluster.client(0), "on-disk store suspended").await;
+    publish_and_snapshot(&cluster, &["1", "2"]).await;
+    publish_and_snapshot(&cluster, &["3"]).await;
+    assert_eq!(parts(&data).len(), 2);
+    assert_eq!(history_count(&snapshots(&data).pop().unwrap()), Some(3));
 }
 
 #[tokio::test]

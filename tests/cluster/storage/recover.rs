@@ -23,7 +23,7 @@ pub(super) async fn alarms(client: &Client) -> String {
     cluster_status(client).await["asked"]["problems"].to_string()
 }
 
-pub(super) async fn wait_for_alarm(client: &Client, part: &str) -> String {
+pub(crate) async fn wait_for_alarm(client: &Client, part: &str) -> String {
     let find = async || Some(alarms(client).await).filter(|it| it.contains(part));
     wait_until(part, READY_TIMEOUT, find).await
 }

@@ -1,5 +1,7 @@
 //! Tests of which parts a snapshot inherits, and of reading it.
 
+mod forged_index;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

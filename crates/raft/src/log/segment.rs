@@ -192,7 +192,7 @@ impl SegmentHeader {
     }
 }
 
-/// A preallocated, zero-filled file that is not yet a segment.
+/// A preallocated file that reads as zeros, and is not yet a segment.
 #[derive(Debug)]
 pub(super) struct PreallocatedFile {
     pub(super) file: Arc<File>,
@@ -204,6 +204,8 @@ pub(super) struct PreallocatedFile {
     pub(super) bytes: u64,
     /// Whether the space is only reserved, and [`Self::fill`] has not run.
     pub(super) needs_fill: bool,
+    /// The number of zeros that have been written. The rest of the file is only reserved.
+    pub(super) filled_bytes: u64,
 }
 
 impl PreallocatedFile {
@@ -230,8 +232,11 @@ impl PreallocatedFile {
         } else {
             zero(disk, &file, 0, bytes, should_continue)
         };
+        let filled_bytes = if needs_fill { 0 } else { bytes };
         match allocated {
-            Ok(()) => Ok(Self { file: Arc::new(file), path, sequence, bytes, needs_fill }),
+            Ok(()) => {
+                Ok(Self { file: Arc::new(file), path, sequence, bytes, needs_fill, filled_bytes })
+            }
             Err(error) => {
                 // Remove the partial file, so that it takes no space on a disk that may be full.
                 disk.host.remove(&path)?;
@@ -250,14 +255,16 @@ impl PreallocatedFile {
         disk: &LogDisk,
         should_continue: impl Fn() -> bool,
     ) -> io::Result<Self> {
-        if self.needs_fill
-            && let Err(error) = zero(disk, &self.file, 0, self.bytes, should_continue)
-            && error.kind() != io::ErrorKind::Interrupted
-            && !is_resource_exhausted(&error)
-        {
-            return Err(error);
+        let mut filled_bytes = self.filled_bytes;
+        while filled_bytes < self.bytes && should_continue() {
+            let end = self.bytes.min(filled_bytes + u64::from(zero_fill::CHUNK_BYTES));
+            match zero(disk, &self.file, filled_bytes, end, || true) {
+                Ok(()) => filled_bytes = end,
+                Err(error) if is_resource_exhausted(&error) => break,
+                Err(error) => return Err(error),
+            }
         }
-        Ok(Self { needs_fill: false, ..self })
+        Ok(Self { needs_fill: false, filled_bytes, ..self })
     }
 
     /// Returns the path that the file will have as a segment.

@@ -138,8 +138,8 @@ async fn recovery_truncates_valid_records_after_torn_one(format: Format) {
     fs::write(&path, &bytes).unwrap();
     let mut log = open(format, dir).await.unwrap();
     assert_eq!(log.all().await, entries(0..7, 40));
-    // Append a record as long as the torn one. If recovery had not zeroed the old records after it,
-    // they would now look valid again.
+    // Otherwise the old records would look valid again after a record as long as the torn one.
+    assert!(fs::read(&path).unwrap()[middle..].iter().all(|byte| *byte == 0));
     log.append(vec![entry(2, 7, 40)]).await.unwrap();
     assert_eq!(log.reopen().await.all().await.len(), 8);
 }

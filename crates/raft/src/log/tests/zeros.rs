@@ -57,3 +57,12 @@ async fn zeros_after_restart_keep_earlier_records() {
     assert_eq!(log.zeros(), MIB);
     assert_eq!(log.reopen().await.all().await, entries(0..6, 100));
 }
+
+#[test]
+fn interrupted_fill_reports_how_far_it_got() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = LogDisk::default();
+    let reserved = PreallocatedFile::create(&disk, dir.path(), 1, 4 * MIB, || true).unwrap();
+    let file = reserved.fill(&disk, || disk.faults.zeros.load(Ordering::SeqCst) < MIB).unwrap();
+    assert_eq!((file.needs_fill, file.filled_bytes), (false, MIB));
+}

@@ -87,19 +87,24 @@ async fn connection_limit_reserves_descriptors_for_log() {
     assert!((FD_LIMIT / 2..FD_LIMIT - FD_LIMIT / 8).contains(&used), "{used} files are open");
 
     write_until_new_segment_and_snapshot(node).await;
-    // A node at its connection limit must stay healthy, because a supervisor's restart would only
-    // move its clients to the next node.
-    let http = node.client().address().to_string();
+    // Wait without requests. One health check can leave two slots free, and at this small limit
+    // that restarts the alarm's delay.
     let open = Mutex::new(open);
-    wait_until("health", READY_TIMEOUT, async || {
+    wait_until("the alarm", READY_TIMEOUT, async || {
         // A peer can take the slot of a replaced connection. The node then has room for clients again
-        // when that peer times out, so they must keep arriving.
-        let more = connect(node.client().address(), 2).await;
+        // when that peer times out, so they must keep arriving, but no faster than it replaces them.
+        let more = connect(node.client().address(), 1).await;
         open.lock().extend(more);
-        let health = quorate(&["health", "--http", &http]).await;
-        (health.success && health.stderr.contains("connection limit reached: all")).then_some(())
+        node.log().contains("connection limit reached: all").then_some(())
     })
     .await;
+    // A node at its connection limit must stay healthy, because a supervisor's restart would only
+    // move its clients to the next node.
+    let health = quorate(&["health", "--http", &node.client().address().to_string()]).await;
+    assert!(
+        health.success && health.stderr.contains("connection limit reached: all"),
+        "{health:?}"
+    );
     drop(open);
     assert_eq!(node.log().matches("---- start").count(), 1);
 }

@@ -1,7 +1,7 @@
 //! The `steady-state` scenario: writes to a cluster whose history is full, through several
 //! snapshots or compactions.
 //!
-//! Every round starts an empty cluster, and only one cluster runs at a time.
+//! Each system is filled once, and keeps its data between rounds. Only one cluster runs at a time.
 
 use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -26,9 +26,10 @@ const HISTORY_LIMIT_BYTES: u64 = 1024 * MIB;
 const MIN_CYCLES: usize = 2;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
-/// The figures of one round.
-const FIGURES: [&str; 11] = [
-    "ops/s while filling",
+/// The number of writes that fill the history.
+const FILL_WRITES: u64 = KEYS + HISTORY_LIMIT_BYTES / VALUE_BYTES as u64;
+/// The figures of one round. Those that it does not measure are NaN.
+const FIGURES: [&str; 10] = [
     "ops/s",
     "max ms",
     "CPU µs/op",
@@ -41,26 +42,36 @@ const FIGURES: [&str; 11] = [
     "catch-up ms",
 ];
 
+/// A filled cluster, which is stopped between its rounds, and the figures of those rounds.
+struct FilledSystem {
+    cluster: Cluster,
+    rounds: Vec<[f64; FIGURES.len()]>,
+}
+
 /// Runs the workload on the systems in turn, and prints the medians.
 pub(crate) fn run(options: &Options) {
-    let kinds = options.select(&[Kind::Quorate, Kind::Etcd]);
-    let mut systems: Vec<_> = kinds.into_iter().map(|kind| (kind, Vec::new())).collect();
-    for _ in 0..options.rounds {
-        for (kind, rounds) in &mut systems {
-            match measure(*kind, options) {
-                Ok(figures) => {
-                    report::progress(&format!("{}: {figures:.0?}", kind.name()));
-                    rounds.push(figures);
-                }
-                Err(error) => report::skip(*kind, &error),
-            }
+    let mut systems = Vec::new();
+    for kind in options.select(&[Kind::Quorate, Kind::Etcd]) {
+        match fill(kind, options) {
+            Ok(cluster) => systems.push(FilledSystem { cluster, rounds: Vec::new() }),
+            Err(error) => report::skip(kind, &error),
         }
     }
+    for _ in 0..options.rounds {
+        systems.retain_mut(|FilledSystem { cluster, rounds }| {
+            let measured = measure(cluster, rounds.len() as u64, options).map(|figures| {
+                report::progress(&format!("{}: {figures:.0?}", cluster.kind.name()));
+                rounds.push(figures);
+            });
+            measured.inspect_err(|error| report::skip(cluster.kind, error)).is_ok()
+        });
+    }
     let mut table = Table::new(&[["system"].as_slice(), &FIGURES].concat());
-    for (kind, rounds) in systems.iter().filter(|(_, rounds)| !rounds.is_empty()) {
-        let middle = |at: usize| median(rounds.iter().filter_map(|it| it.get(at).copied()));
+    for FilledSystem { cluster, rounds } in &systems {
+        let column = |at: usize| rounds.iter().filter_map(move |it| it.get(at).copied());
+        let middle = |at: usize| median(column(at).filter(|figure| !figure.is_nan()));
         let figures = (0..FIGURES.len()).map(|at| format!("{:.0}", middle(at)).replace("NaN", "-"));
-        table.row(std::iter::once(kind.name().to_owned()).chain(figures).collect());
+        table.row(std::iter::once(cluster.kind.name().to_owned()).chain(figures).collect());
     }
     table.print(&format!(
         "steady state: three nodes, {CLIENTS} clients, {KEYS} keys of {VALUE_BYTES} B; CPU of all \
@@ -69,30 +80,41 @@ pub(crate) fn run(options: &Options) {
     ));
 }
 
-fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]> {
-    let mut cluster = start(kind, options)?;
-    let fill_count = KEYS + HISTORY_LIMIT_BYTES / VALUE_BYTES as u64;
-    let measured_count = 3 * options.snapshot_mib * MIB / VALUE_BYTES as u64;
-    let fill = Writes { count: fill_count, keys: KEYS, size: VALUE_BYTES, clients: CLIENTS };
-    let all = Writes { count: fill_count + measured_count, ..fill };
+const fn writes_up_to(count: u64) -> Writes {
+    Writes { count, keys: KEYS, size: VALUE_BYTES, clients: CLIENTS }
+}
 
+/// Starts an empty cluster, fills its history, and stops it.
+fn fill(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
+    let mut cluster = start(kind, options)?;
     report::progress(&format!("steady state, {}: filling the history", kind.name()));
-    let started = Instant::now();
-    fill.send(&cluster)?;
-    let fill_rate = fill_count as f64 / started.elapsed().as_secs_f64();
-    let is_quorate = kind != Kind::Etcd;
-    if is_quorate {
+    writes_up_to(FILL_WRITES).send(&cluster)?;
+    if kind != Kind::Etcd {
         let history = control::metric(cluster.address(0)?, "quorate_history_bytes");
         let history = history.context("the node reports no history size")?;
         ensure!(history > 0.9 * HISTORY_LIMIT_BYTES as f64, "the history has only {history} B");
     }
+    cluster.kill_all()?;
+    Ok(cluster)
+}
 
-    report::progress(&format!("steady state, {}: measuring", kind.name()));
+/// Starts the cluster, measures the round with this number, and stops the cluster.
+fn measure(
+    cluster: &mut Cluster,
+    round: u64,
+    options: &Options,
+) -> anyhow::Result<[f64; FIGURES.len()]> {
+    let measured_count = 3 * options.snapshot_mib * MIB / VALUE_BYTES as u64;
+    let first = FILL_WRITES + round * measured_count;
+    // The previous system's unwritten pages would delay this one's fsyncs.
+    rustix::fs::sync();
+    resume(cluster)?;
+    cluster.await_writes()?;
     let cpu_before = cluster.resource_usage()?.cpu;
     let written_before = cluster.written_bytes()?;
-    let ((slowest, elapsed), cycles) = count_cycles(&cluster, || {
+    let ((slowest, elapsed), cycles) = count_cycles(cluster, || {
         let started = Instant::now();
-        let slowest = all.send_from(fill_count, &cluster)?;
+        let slowest = writes_up_to(first + measured_count).send_from(first, cluster)?;
         Ok((slowest, started.elapsed()))
     })?;
     ensure!(cycles >= MIN_CYCLES, "a node completed only {cycles} snapshots or compactions");
@@ -100,8 +122,10 @@ fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]
     let written = cluster.written_bytes()?.saturating_sub(written_before);
     let published = measured_count * VALUE_BYTES as u64;
     let nodes = cluster.addresses.len() as f64;
-    Ok([
-        fill_rate,
+    let is_quorate = cluster.kind != Kind::Etcd;
+    // A catch-up changes the membership, so no round may follow it.
+    let is_last = round + 1 == options.rounds as u64;
+    let figures = [
         measured_count as f64 / elapsed.as_secs_f64(),
         slowest.as_secs_f64() * 1e3,
         cpu.as_secs_f64() * 1e6 / measured_count as f64,
@@ -109,10 +133,12 @@ fn measure(kind: Kind, options: &Options) -> anyhow::Result<[f64; FIGURES.len()]
         cycles as f64,
         mebibytes(cluster.peak_bytes()?.iter().sum()) / nodes,
         mebibytes(cluster.disk_bytes()?) / nodes,
-        restart(&mut cluster)?.as_secs_f64() * 1e3,
-        if is_quorate { back_up(&cluster, options)?.as_secs_f64() * 1e3 } else { f64::NAN },
-        if is_quorate { catch_up(&mut cluster)?.as_secs_f64() * 1e3 } else { f64::NAN },
-    ])
+        cluster.kill_all().and_then(|()| resume(cluster))?.as_secs_f64() * 1e3,
+        if is_quorate { back_up(cluster, options)?.as_secs_f64() * 1e3 } else { f64::NAN },
+        if is_quorate && is_last { catch_up(cluster)?.as_secs_f64() * 1e3 } else { f64::NAN },
+    ];
+    cluster.kill_all()?;
+    Ok(figures)
 }
 
 fn start(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
@@ -120,7 +146,8 @@ fn start(kind: Kind, options: &Options) -> anyhow::Result<Cluster> {
     if kind == Kind::Etcd {
         // etcd then compacts about as often as Quorate takes a snapshot, and retains less history.
         cluster.set_variable("ETCD_AUTO_COMPACTION_MODE", "periodic");
-        cluster.set_variable("ETCD_AUTO_COMPACTION_RETENTION", "30s");
+        cluster.set_variable("ETCD_AUTO_COMPACTION_RETENTION", "20s");
+        cluster.set_variable("ETCD_QUOTA_BACKEND_BYTES", &(8192 * MIB).to_string());
     } else {
         let threshold = format!("{}MiB", options.snapshot_mib);
         cluster.set_variable("QUORATE_SNAPSHOT_EVERY_BYTES", &threshold);
@@ -161,9 +188,8 @@ fn count_cycles<T>(
     })
 }
 
-/// Kills all nodes, and returns the time from their start until the first write.
-fn restart(cluster: &mut Cluster) -> anyhow::Result<Duration> {
-    cluster.kill_all()?;
+/// Starts all nodes, and returns the time until the first write.
+fn resume(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     let started = Instant::now();
     cluster.spawn_all()?;
     let address = cluster.address(0)?;
@@ -176,6 +202,7 @@ fn restart(cluster: &mut Cluster) -> anyhow::Result<Duration> {
 
 /// Returns the time that `quorate backup` takes to save and verify a backup.
 fn back_up(cluster: &Cluster, options: &Options) -> anyhow::Result<Duration> {
+    cluster.await_readiness()?;
     let file = cluster.data_dir(0).with_extension("backup");
     let mut command = Command::new(options.quorate_binary(cluster.kind));
     command.arg("backup").arg(&file).arg("--data-dir").arg(cluster.data_dir(0));

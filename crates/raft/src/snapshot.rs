@@ -126,9 +126,7 @@ impl SnapshotDir {
         };
         for entry in entries {
             let path = entry.map_err(at_path(&self.dir))?.path();
-            if path.extension().is_some_and(|suffix| suffix == SUFFIX)
-                && let Some(id) = path.file_stem().and_then(|stem| parse_name(stem.to_str()?))
-            {
+            if let Some(id) = path.file_name().and_then(|name| parse_name(name.to_str()?)) {
                 files.push((id, path));
             }
         }
@@ -389,9 +387,19 @@ pub(crate) fn file_name(id: &LogId) -> String {
     format!("{:020}-{:020}.{SUFFIX}", term_of(id), id.index)
 }
 
-fn parse_name(stem: &str) -> Option<LogId> {
-    let (term, index) = stem.split_once('-')?;
+fn parse_name(name: &str) -> Option<LogId> {
+    let (term, index) = name.strip_suffix(SUFFIX)?.strip_suffix('.')?.split_once('-')?;
     Some(log_id(term.parse().ok()?, index.parse().ok()?))
+}
+
+/// Returns whether a file in `snapshot/` is a snapshot or a part. An operator's files are neither.
+pub(crate) fn is_stored_name(name: &str) -> bool {
+    parse_name(name).is_some() || snapshot::is_part_name(name.as_ref())
+}
+
+/// Returns whether a file in a data directory exists only while the node is writing it.
+pub(crate) fn is_temporary_name(name: &str) -> bool {
+    name.ends_with(".tmp") || name.ends_with(".history")
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use super::report::Leftover;
 use crate::log::damage::DAMAGED_DIR;
 use crate::log::segment_file_key;
 use crate::node::data_dir_layout::SET_ASIDE_PREFIX;
+use crate::snapshot::{is_stored_name, is_temporary_name};
 
 /// Bytes read from the start of each file. They include the longest header, a segment's.
 const HEADER_READ_BYTES: usize = 128;
@@ -37,7 +38,7 @@ pub(crate) enum FileRole {
     Partial,
     /// A file that is about to be renamed or deleted.
     Transient,
-    /// A file below this directory, which only the operator deletes.
+    /// A file at or below this path, which only the operator deletes.
     Leftover(PathBuf),
 }
 
@@ -68,8 +69,9 @@ impl FileRole {
             // sled keeps oversized tree nodes here, in files without a header.
             (None, _) | (Some(Self::Store), "blobs") => None,
             (Some(Self::Snapshot), "incoming.part") => Some(Self::Partial),
-            (Some(_), _) if name.ends_with(".tmp") || name.ends_with(".history") => {
-                Some(Self::Transient)
+            (Some(_), _) if is_temporary_name(name) => Some(Self::Transient),
+            (Some(Self::Snapshot), _) if !is_stored_name(name) => {
+                Some(Self::Leftover(path.to_owned()))
             }
             (Some(role), _) => Some(role.clone()),
         }
@@ -143,7 +145,7 @@ impl Inventory {
         self.files.iter().filter(|file| !matches!(file.role, FileRole::Leftover(_)))
     }
 
-    /// Returns the directories that only the operator deletes.
+    /// Returns the directories and files that only the operator deletes.
     pub(crate) fn leftovers(&self) -> Vec<Leftover> {
         let mut leftovers = BTreeMap::<&Path, Leftover>::new();
         for StoredFile { role, key, .. } in &self.files {

@@ -8,12 +8,12 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
 use quorate_core::failpoint;
-use quorate_core::file_io::slow_delete::{discard, is_discarded};
+use quorate_core::file_io::slow_delete::discard;
 use quorate_core::store::State;
 use quorate_core::store::snapshot::{has_overdue_part, is_part_name, stored_extents};
 use quorate_core::time::LogTime;
 
-use super::{PARTIAL, SUFFIX, SnapshotDir};
+use super::{SnapshotDir, is_temporary_name};
 use crate::types::LogId;
 
 /// Number of snapshots retained.
@@ -28,14 +28,11 @@ impl SnapshotDir {
         fs::create_dir_all(&self.dir)?;
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
-            let path = entry.path();
-            let should_keep = path.extension().is_some_and(|suffix| suffix == SUFFIX)
-                || entry.file_name() == PARTIAL
-                || is_part_name(&entry.file_name())
-                || is_discarded(&path);
-            // Leave directories alone: a separate file system has `lost+found` here.
-            if !should_keep && !entry.file_type()?.is_dir() {
-                discard(&path)?;
+            // Leave all other files alone: an operator may have saved a backup here.
+            if entry.file_name().to_str().is_some_and(is_temporary_name)
+                && entry.file_type()?.is_file()
+            {
+                discard(&entry.path())?;
             }
         }
         self.discard_unlisted_parts(&self.naming.lock())

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use quorate_core::model::history::MAX_VERSIONS;
 use quorate_core::store::snapshot::{self, is_part_name};
 
 use super::upgrade::old_binary;
+use crate::auth::fixture::admin_ok;
 use crate::harness::{Cluster, Key, Options, cluster_command, quorate, wait_until_eq};
 use crate::storage::backup::backup;
 use crate::storage::corruption::files_under;
@@ -93,6 +94,46 @@ async fn store_and_parts_restore_each_other() {
     assert!(findings.contains("history part") && findings.contains("is missing"), "{findings}");
     let error = failed_start(&mut cluster).await;
     assert!(error.contains("no valid snapshot covers the earlier entries"), "{error}");
+    let recover = ["cluster", "recover", "--dry-run", "--data-dir", data.to_str().unwrap()];
+    let error = quorate(&recover).await.expect_failure();
+    assert!(error.contains("no readable data") && error.contains(".part is missing"), "{error}");
+}
+
+#[tokio::test]
+async fn operator_files_among_the_parts_survive_a_start_and_are_listed() {
+    let mut cluster = Cluster::start_standalone(&Options::default()).await;
+    cluster.wait_for_feature_level().await;
+    let data = cluster.nodes()[0].data_dir();
+    publish_and_snapshot(&cluster, &["1", "2"]).await;
+    let saved = ["pre.backup", "before-upgrade.snap"].map(|name| data.join("snapshot").join(name));
+    for file in &saved {
+        backup(&cluster, 0, file).await.expect_success();
+    }
+    cluster.node(0).stop().await;
+    cluster.start_all();
+    cluster.wait_ready().await;
+    let verify = async |file: &Path| quorate(&["backup", "verify", file.to_str().unwrap()]).await;
+    for file in &saved {
+        verify(file).await.expect_success();
+    }
+    // The node's own snapshot is no backup, although its parts are next to it.
+    let own = snapshots(&data).into_iter().find(|path| !saved.contains(path)).unwrap();
+    let error = verify(&own).await.expect_failure();
+    assert!(error.contains("is a node's snapshot, not a backup"), "{error}");
+
+    // A key rotation does not wait for files that the node would never rewrite.
+    let keys = data.with_file_name("keys");
+    fs::write(&keys, format!("k1 {}=\n", "A".repeat(43))).unwrap();
+    fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).unwrap();
+    cluster.node(0).stop().await;
+    let variable = format!("QUORATE_ENCRYPTION_KEY_FILE={}", keys.display());
+    cluster.node(0).set_wrapper(vec!["env".to_owned(), variable]);
+    cluster.start_all();
+    cluster.wait_ready().await;
+    let report = admin_ok(&cluster, &["encryption", "rotate", "k1", "--wait"]).await;
+    for file in &saved {
+        assert!(report.contains(&format!("{} is never rewritten", file.display())), "{report}");
+    }
 }
 
 #[tokio::test]

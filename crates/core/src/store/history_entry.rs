@@ -32,7 +32,7 @@ pub enum HistoryReadError {
     /// The record is corrupt. The snapshot and the Raft log still contain the entry.
     #[error(
         "history entry {id} is corrupt in the on-disk store: restart this node to rebuild the \
-         store"
+         store, and if it has no peers, try to save a backup first"
     )]
     Corrupt {
         /// The history entry's ID.

@@ -125,6 +125,15 @@ pub enum RestoreError {
     #[error("{} has no readable data of a cluster: use another node's data directory, or restore a \
              backup", .0.display())]
     NoData(PathBuf),
+    /// The directory to recover has data, but all of it is damaged.
+    #[error("{} has no readable data of a cluster ({}): use another node's data directory, or \
+             restore a backup", dir.display(), damage.join("; "))]
+    AllDamaged {
+        /// The data directory.
+        dir: PathBuf,
+        /// A description of each damaged or missing file.
+        damage: Vec<String>,
+    },
     /// The raised revision would be too high.
     #[error(
         "cannot raise revision {revision} by {amount}: the limit is {MAX_RAISED_REVISION}, so that \

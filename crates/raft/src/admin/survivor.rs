@@ -76,7 +76,11 @@ pub(super) fn read(dir: &Path, node: NodeId, keys: &Keys) -> Result<SurvivingSta
     let divergence = read_divergence(dir).map_err(io_error("read the divergence marker"))?;
     damage.extend(divergence.map(|reason| format!("the node had diverged: {reason}")));
     if applied(&state).is_none() {
-        return Err(RestoreError::NoData(dir.to_owned()));
+        let dir = dir.to_owned();
+        if damage.is_empty() {
+            return Err(RestoreError::NoData(dir));
+        }
+        return Err(RestoreError::AllDamaged { dir, damage });
     }
     Ok(SurvivingState { state, damage })
 }

@@ -247,6 +247,14 @@ async fn verify(source: &BackupSource, keys: &Keys) -> Result<BackupOutput> {
         return check(path, keys);
     }
     let backup = source.fetch().await?;
+    // Verification would read the parts next to the file, which a copy of it does not have.
+    if snapshot::stored_extents(backup.path()).is_ok_and(|extents| extents.len() > 1) {
+        bail!(
+            "{} is a node's snapshot, not a backup: its history is in other files. Save a backup \
+             with `quorate backup FILE`, or verify the data directory with `quorate check`",
+            backup.name()
+        );
+    }
     verify_backup(backup.path(), Path::new(backup.name()), keys)
 }
 

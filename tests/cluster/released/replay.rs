@@ -25,7 +25,7 @@ const SERVER: &str = "server";
 
 /// The commands for which this CLI may reject the last release. The server's own CLI then runs the
 /// step, whose recorded result shows that the rejected command has changed nothing.
-const NEEDS_NEW_ROUTE: [&str; 24] = [
+const NEEDS_NEW_ROUTE: [&str; 25] = [
     "apply",
     "client show",
     "config copy",
@@ -50,6 +50,7 @@ const NEEDS_NEW_ROUTE: [&str; 24] = [
     "rollout show",
     "rollout status",
     "service update",
+    "token get",
 ];
 
 /// The recorded steps whose default has changed, each with the arguments that keep its result.
@@ -268,8 +269,10 @@ impl Replay {
             let (status, output) = (response.status.into(), parse(response.text()));
             return (StepResult { status, output }, String::new());
         }
-        // The last release refuses to recover a data directory of a higher feature level.
-        if words.starts_with(&["quorate", "cluster", "recover"]) {
+        // The last release cannot recover or check a data directory of a higher feature level.
+        let checks_directory =
+            matches!(*words, ["quorate", "check", path, ..] if Path::new(path).is_dir());
+        if checks_directory || words.starts_with(&["quorate", "cluster", "recover"]) {
             return self.run_cli(QUORATE, words).await;
         }
         let (result, stderr) = self.run_cli(&self.binaries.cli, words).await;

@@ -34,6 +34,7 @@ const CURRENT_MARKER: ApiFeature = ApiFeature::operation("POST", "/quorate/v1/co
 /// The operations and query parameters that [`OLDEST_SUPPORTED_RELEASE`] lacks. A unit test keeps the
 /// list complete. Fields of a body need no entry, because a server rejects those that it does not know.
 const ADDITIONS: &[ApiFeature] = &[
+    // The oldest release ignores `uses=true` next to any other parameter.
     ApiFeature::parameter("GET", "/quorate/v1/access", "token"),
     ApiFeature::operation("GET", "/quorate/v1/applied"),
     ApiFeature::operation("POST", "/quorate/v1/applied"),

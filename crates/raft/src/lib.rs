@@ -17,12 +17,24 @@
 //! A node consists of components that own their state. [`node::Node`] delegates to them, and
 //! `node/assembly.rs` creates them. Each calls only those that are listed before it:
 //!
-//! 1. `NodeTasks`, `Replica`, `IdentityStore`, `PeerPool`, `Leadership`, `Alarms`: the shared
-//!    foundation, passed to constructors as `NodeContext`.
-//! 2. `Readiness`, `Handshaker`, `Voters`, `LeaderTransfer`: the state of this node and its peers.
-//! 3. `Proposer`, `ConsistentReader`, `MembershipChanger`, `ConflictResolver`, `InstanceSync`,
-//!    `Snapshotter`, `BackupDir`, `KeyRotator`: the operations.
-//! 4. `PeerService` and the background tasks, such as `Bootstrapper`, `Reconciler` and `Maintenance`.
+//! 1. The shared foundation, passed to constructors as `NodeContext`:
+//!    - `NodeTasks`: the supervisor, Raft's runtime and the lock on the data directory.
+//!    - `Replica`: the applied state, pending proposals, snapshot files and the cluster clock.
+//!    - `IdentityStore`: `node.json`. `PeerPool`: the members, their addresses and connections.
+//!    - `Fence`: what a node with a damaged log or diverged data may still do.
+//!    - `Leadership`: the current leader and its last contact. `Alarms`: the active alarms.
+//! 2. The state of this node and its peers:
+//!    - `Readiness`: whether the node has caught up, may serve, or is stale.
+//!    - `InstanceSync`: the replication of ephemeral instances.
+//!    - `Handshaker`: hellos. `Voters`: the leader's view of the other voters.
+//!    - `LeaderTransfer`: leadership transfers.
+//! 3. The operations:
+//!    - `Proposer`, `ConsistentReader`: writes and consistent reads.
+//!    - `MembershipChanger`, `Snapshotter`: membership changes and snapshots, each one at a time.
+//!    - `ConflictResolver`: cluster ID conflicts. `BackupDir`: backups that await download.
+//!    - `KeyRotator`: changes of the active key for encryption at rest.
+//! 4. `PeerService`, which authenticates peer calls and passes them to Raft or to a component.
+//! 5. The background tasks, such as `Bootstrapper`, `Reconciler` and `Maintenance`.
 
 pub mod admin;
 pub mod encryption;

@@ -9,6 +9,27 @@
 //! - [`peer_query_handler`]: responds to queries from other nodes.
 //! - [`sd_notify`]: reports readiness to systemd.
 //! - [`shutdown_signals`]: waits for SIGTERM and SIGINT, and ignores SIGHUP.
+//!
+//! # Threads
+//!
+//! The tokio workers run sockets, requests, openraft, apply and the dispatcher, whose queue is
+//! bounded by the watched keys. Other work runs outside them:
+//!
+//! - The log writer does all writes and fsyncs of the log. Its queue is bounded in bytes.
+//! - The preallocator (`quorate_raft::log::preallocate`) prepares the next log segment.
+//! - The disk writer (`quorate_core::store::disk`) writes the history files, and merged changes to
+//!   sled and the row files. Its queue is bounded in bytes, and blocks apply when it is full,
+//!   except during a rebuild. Up to five threads run the fsyncs that it need not wait for at once.
+//! - The snapshot builder writes one immutable view of the state at a time.
+//! - The file deleter (`quorate_core::file_io::slow_delete`) deletes one large file at a time.
+//! - The change recorder (`audit::changes::recorder`) writes applied config changes to the audit
+//!   log. Its queue holds 8 MiB, and the history supplies what did not fit.
+//! - Two threads write standard output and standard error (`telemetry::output_queue`). Each queue
+//!   holds 8 MiB, and drops lines when it is full.
+//! - The resolvers (`quorate_raft::resolver`) use up to 16 threads for peers, 16 for configured
+//!   servers and 32 for instances.
+//! - A few threads each (`platform::blocking`) access backups, audit files, the LDAP password file
+//!   and the volume's free space, because these calls can hang.
 
 mod auth_bootstrap;
 mod background_tasks;

@@ -1,4 +1,7 @@
 //! Measures how long the log waits for its disk.
+//!
+//! After a vote, a node takes part in no new election for twice the time that it needed to save the
+//! vote, up to [`MAX_ELECTION_STEP`].
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Sends the leader's heartbeats, and suspends them periodically while the leader has no quorum.
 //!
+//! A heartbeat tells the follower how long the leader has been without a quorum.
+//!
 //! A follower that receives heartbeats refuses to vote. A leader that has lost its quorum but still
 //! reaches some followers, in a partial partition or over a slow link, would therefore block every
 //! election. Such a leader suspends its heartbeats periodically.

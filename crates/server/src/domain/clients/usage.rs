@@ -1,5 +1,5 @@
 //! Records which clients read each config and service. Every node keeps its own records, outside
-//! Raft, and queries merge them.
+//! Raft, and queries merge them. A repeated read locks one shard and allocates nothing.
 //!
 //! - [`record`], [`table`]: the bounded records that the read paths update.
 //! - [`observation`]: the period that the records cover.

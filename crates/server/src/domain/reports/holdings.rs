@@ -1,5 +1,6 @@
 //! Answers which version of which configs each running process holds, and whether that version is
-//! current. Every view takes this from [`RunningClients::holders`].
+//! current. Every view takes this from [`RunningClients::holders`], which derives it from the
+//! client model and the usage records.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

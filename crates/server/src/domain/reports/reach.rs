@@ -5,6 +5,8 @@
 //! its active profiles. They cover only the configs that the caller may read, so comparing secret
 //! values tells the caller nothing new.
 //!
+//! The notes are computed for each request, so a publish does no work for them.
+//!
 //! - [`subject`]: the change, with its versions before and after.
 //! - [`overlap`]: the other definitions of its keys.
 //! - [`notes`]: the result.

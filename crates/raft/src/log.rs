@@ -23,6 +23,7 @@ mod disk;
 mod error;
 mod key_change;
 mod latency;
+mod lost_segment;
 mod metrics;
 mod preallocate;
 mod queue;
@@ -44,6 +45,7 @@ mod tests;
 
 pub use corruption::LogCorruption;
 pub use error::LogError;
+pub(crate) use lost_segment::LostSegment;
 pub use metrics::LogMetrics;
 pub use reader::LogReader;
 pub use recovery::{verify, verify_with_keys};

@@ -1,13 +1,14 @@
 //! Files that are deleted, moved or replaced under a running node.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
 
 use super::backup::restore;
-use super::stopped_node::purge_log;
+use super::corruption::files_under;
+use super::stopped_node::{purge_log, wait_until_deleted};
 use crate::auth::fixture::{AuthCluster, PASSWORD, config_path, log_in};
 use crate::harness::{
     Client, Cluster, Key, Node, Options, READY_TIMEOUT, TestRng, assert_holds, quorate, wait_until,
@@ -134,6 +135,62 @@ async fn missing_snapshot_is_rewritten() {
     cluster.start_all();
     cluster.wait_ready().await;
     assert_eq!(cluster.client(0).read(&key).await.as_deref(), Some("kept"));
+}
+
+/// Starts a node without a snapshot, and returns the segments that precede its current one.
+async fn node_with_older_segments() -> (Cluster, Vec<PathBuf>) {
+    let options = Options::default().with("--raft-segment-bytes", "262144").long_write_deadline();
+    let cluster = Cluster::start_standalone(&options).await;
+    for digit in 0..8 {
+        let content = digit.to_string().repeat(100_000);
+        cluster.client(0).publish(&Key::new(&format!("k{digit}")), &content).await.acknowledged();
+    }
+    let mut segments = files_under(&cluster.nodes()[0].data_dir().join("raft"));
+    segments.retain(|path| path.extension().is_some_and(|it| it == "seg"));
+    segments.pop();
+    assert!(segments.len() >= 3, "{segments:?}");
+    (cluster, segments)
+}
+
+#[tokio::test]
+async fn deleted_older_segment_is_a_problem_until_snapshot_replaces_it() {
+    let (mut cluster, segments) = node_with_older_segments().await;
+    let server = cluster.client(0).address().to_string();
+    let doctor = async || quorate(&["doctor", "--server", &server]).await;
+    doctor().await.expect_success();
+    // No snapshot can be written while a file has the name of their directory.
+    let snapshots = cluster.nodes()[0].data_dir().join("snapshot");
+    delete(&snapshots).await;
+    fs::write(&snapshots, "").unwrap();
+    fs::remove_file(&segments[1]).unwrap();
+    let name = segments[1].file_name().unwrap().to_str().unwrap();
+    wait_until("the problem", READY_TIMEOUT, async || {
+        let report = doctor().await;
+        (!report.success && report.stdout.contains(name)).then_some(())
+    })
+    .await;
+    cluster.client(0).publish(&Key::new("during"), "kept").await.acknowledged();
+
+    fs::remove_file(&snapshots).unwrap();
+    wait_until("no problem", READY_TIMEOUT, async || doctor().await.success.then_some(())).await;
+    wait_until_deleted(&segments[0]).await;
+    assert!(segments[2].exists());
+    cluster.kill_all();
+    delete(&cluster.nodes()[0].data_dir().join("sled")).await;
+    cluster.start_all();
+    cluster.wait_ready().await;
+    assert_eq!(cluster.client(0).read(&Key::new("k2")).await, Some("2".repeat(100_000)));
+    assert_eq!(cluster.client(0).read(&Key::new("during")).await.as_deref(), Some("kept"));
+}
+
+#[tokio::test]
+async fn purged_segment_raises_no_alarm() {
+    let cluster = Cluster::start_standalone(&Options::small_log()).await;
+    purge_log(&cluster).await;
+    assert_holds("no alarm", BACKGROUND_WORK, async || {
+        !cluster.nodes()[0].log().contains("Raft log segment")
+    })
+    .await;
 }
 
 /// The backup has several chunks, and most of it is history that only the deleted files hold.

@@ -237,6 +237,12 @@ impl LogIndexState {
         self.segments.back().map(|placed| &*placed.segment)
     }
 
+    /// Returns the segments that precede the one being written, oldest first.
+    pub(super) fn older_segments(&self) -> Vec<Arc<Segment>> {
+        let older = self.segments.iter().take(self.segments.len().saturating_sub(1));
+        older.map(|placed| Arc::clone(&placed.segment)).collect()
+    }
+
     /// Returns the index of the last entry in the newest segment that `matches` or in an older one,
     /// or 0 if they have no entries. Returns `None` if no segment matches.
     pub(super) fn last_index_through(

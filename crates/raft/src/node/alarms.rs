@@ -41,6 +41,8 @@ pub enum AlarmKind {
     Disk,
     /// The log's current segment was deleted, moved or replaced while this node runs.
     LogMissing,
+    /// An older segment of the log is missing, and no snapshot has replaced it yet.
+    SegmentLost,
     /// This node's Raft log has lost entries.
     LogDamaged,
     /// The state of this member, which may be this node, differs from that of other members.

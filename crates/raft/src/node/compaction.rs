@@ -1,5 +1,5 @@
 //! Background maintenance: takes snapshots by log size and age, purges the log behind them, and
-//! replaces a deleted snapshot or a failed on-disk store.
+//! replaces a deleted snapshot, a deleted log segment or a failed on-disk store.
 
 pub(crate) mod discarded_files;
 pub(crate) mod snapshotter;
@@ -18,7 +18,7 @@ use super::base_parts::NodeContext;
 use super::settings::NodeSettings;
 use super::state_machine::{Raft, Replica};
 use super::tasks::NodeTasks;
-use crate::log::{LOCK_FILE, LogHandle};
+use crate::log::{LOCK_FILE, LogHandle, LostSegment};
 use crate::peer::pool::PeerPool;
 use crate::peer::snapshot::receiver::SnapshotReceiver;
 use crate::peer::snapshot::transfers::SnapshotTransfers;
@@ -62,6 +62,8 @@ pub(crate) struct Maintenance {
     retry_delay: Duration,
     /// Whether the previous check did not find the current snapshot's file.
     was_snapshot_missing: bool,
+    /// Whether the previous check found a [`LostSegment`].
+    was_segment_lost: bool,
     next_expiry: Instant,
     /// The log ID of the current snapshot after the previous check for overdue parts, or at startup.
     snapshot_at_expiry: Option<LogId>,
@@ -128,6 +130,7 @@ impl Maintenance {
             backlog,
             retry_delay: MIN_RETRY_DELAY,
             was_snapshot_missing: false,
+            was_segment_lost: false,
             next_expiry: Instant::now(),
             snapshot_at_expiry: context.replica.snapshots.current_id(),
             rebuilt_at: None,
@@ -139,15 +142,17 @@ impl Maintenance {
         while self.tasks.sleep(CHECK_INTERVAL).await {
             if self.log.missing_segment().is_some() {
                 // The remedies of these alarms, such as a restart, could now lose the data.
-                self.alarms
-                    .drop_matching(|it| matches!(it, AlarmKind::Snapshot | AlarmKind::Store));
+                self.alarms.drop_matching(|it| {
+                    matches!(it, AlarmKind::Snapshot | AlarmKind::Store | AlarmKind::SegmentLost)
+                });
                 continue;
             }
             self.replace_missing_snapshot().await;
-            self.snapshot().await;
+            let lost_through = self.check_segments().await;
+            self.snapshot(lost_through).await;
             self.expire_parts().await;
             self.report_snapshot_failures();
-            if self.purge().await.is_err() {
+            if self.purge(lost_through).await.is_err() {
                 // Raft has stopped, which also stops the node.
                 return;
             }
@@ -174,17 +179,41 @@ impl Maintenance {
         }
     }
 
-    /// Takes a snapshot when one is due by size or age, or when it is time to retry a failed one.
-    async fn snapshot(&mut self) {
-        if self.replica.store.with_state(|state| state.header().applied.is_none()) {
+    /// Raises an alarm while the log needs a deleted segment, and returns the index through which a
+    /// snapshot must replace the log.
+    async fn check_segments(&mut self) -> Option<LogIndex> {
+        let lost = self.log.lost_segment().await;
+        // Wait for a second check, because the current segment may be the next to be deleted.
+        let was_lost = std::mem::replace(&mut self.was_segment_lost, lost.is_some());
+        let lost = if was_lost && !self.log.is_missing().await { lost } else { None };
+        let alarm = lost.as_ref().map(|LostSegment { path, .. }| {
+            let condition = format!(
+                "Raft log segment {} was deleted, moved or replaced, so this node could not restart",
+                path.display()
+            );
+            let remedy = "keep the node running until a snapshot has replaced the segment, and \
+                          exclude the data directory from cleanup jobs";
+            Alarm::new(condition, remedy)
+        });
+        self.alarms.set(AlarmKind::SegmentLost, alarm, Duration::ZERO);
+        lost.map(|it| it.last_index)
+    }
+
+    /// Takes a snapshot when one is due by size or age, when one must replace the log through
+    /// `lost_through`, or when it is time to retry a failed one.
+    async fn snapshot(&mut self, lost_through: Option<LogIndex>) {
+        let Some((_, applied)) = self.replica.store.with_state(|it| it.header().applied) else {
             return;
-        }
+        };
         let appended = self.log.metrics().appended_bytes.get();
         let bytes = self.backlog.bytes + (appended - self.appended_at_last_snapshot);
         let waited = self.last_attempt.elapsed();
-        let is_due = bytes >= self.threshold_bytes
-            || (bytes > 0 && self.backlog.age + waited >= self.interval);
         let is_failing = self.replica.snapshots.failures().count > 0;
+        let covered = self.replica.snapshots.verified().map(|it| it.index);
+        let replaces_lost = covered < lost_through && lost_through <= Some(applied);
+        let is_due = bytes >= self.threshold_bytes
+            || (bytes > 0 && self.backlog.age + waited >= self.interval)
+            || (replaces_lost && !is_failing);
         if !is_failing {
             self.retry_delay = MIN_RETRY_DELAY;
         }
@@ -235,11 +264,13 @@ impl Maintenance {
 
     /// Purges the log up to the snapshot, but retains the newest `keep_bytes` of entries and the
     /// entries after any snapshot being sent. Purges only up to a verified snapshot whose file and
-    /// directory were fsynced.
-    async fn purge(&mut self) -> Result<(), Stopped> {
+    /// directory were fsynced. The entries through `lost_through` are not retained.
+    async fn purge(&mut self, lost_through: Option<LogIndex>) -> Result<(), Stopped> {
         let Some(snapshot) = self.replica.snapshots.verified() else { return Ok(()) };
         let last_index_before = |bytes: u64| self.log.first_index_within(bytes).checked_sub(1);
-        let Some(upto) = last_index_before(self.keep_bytes) else { return Ok(()) };
+        let Some(upto) = last_index_before(self.keep_bytes).max(lost_through) else {
+            return Ok(());
+        };
         let upto = self.snapshot_transfers.purge_limit(upto.min(snapshot.index), |bytes| {
             last_index_before(self.keep_bytes.saturating_add(bytes))
         });

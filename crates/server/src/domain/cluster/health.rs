@@ -94,7 +94,7 @@ impl AlarmCode {
             AlarmKind::Leader if quorum.has_quorum => Self::NoLeader,
             AlarmKind::Leader | AlarmKind::MemberUnreachable(_) => return None,
             AlarmKind::Disk | AlarmKind::LogMissing => Self::DiskFailing,
-            AlarmKind::LogDamaged => Self::LogDamaged,
+            AlarmKind::LogDamaged | AlarmKind::SegmentLost => Self::LogDamaged,
             AlarmKind::Diverged(_) => Self::DataDiverged,
             AlarmKind::BrokenLink(_) | AlarmKind::InstanceTransfer(_) => Self::BrokenLink,
             AlarmKind::Store => Self::StoreFailing,

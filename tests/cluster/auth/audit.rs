@@ -1,6 +1,7 @@
 //! The audit log: what it records, and tamper detection.
 
 mod changes;
+mod dry_runs;
 
 use std::fs;
 use std::path::PathBuf;

@@ -109,6 +109,7 @@ struct CallerContext {
     denials: Arc<Denials>,
     /// If false (observe mode), denials are only recorded.
     is_enforced: bool,
+    is_dry_run: bool,
     /// The number of denials for each pair of a group and an action.
     groups: Mutex<BTreeMap<String, usize>>,
 }
@@ -120,9 +121,17 @@ impl CallerContext {
         let reason = if user.is_empty() { auth_error } else { "authorization failed!" };
         let address = self.address;
         let client = &*self.client;
-        let is_enforced = self.is_enforced;
-        let request =
-            DeniedRequest { user, address, client, resource, action, reason, is_enforced };
+        let Self { is_enforced, is_dry_run, .. } = *self;
+        let request = DeniedRequest {
+            user,
+            address,
+            client,
+            resource,
+            action,
+            reason,
+            is_enforced,
+            is_dry_run,
+        };
         self.denials.record(request);
         self.outcome()
     }
@@ -196,9 +205,24 @@ impl Caller {
             port,
             denials,
             is_enforced,
+            is_dry_run: false,
             groups,
         };
         Self { context: Some(Arc::new(context)), has_permission: false }
+    }
+
+    /// Returns this caller for a dry run, whose denials the audit log marks as such.
+    pub(crate) fn for_dry_run(&self) -> Self {
+        let context = self.context.as_deref().map(|context| CallerContext {
+            session: Arc::clone(&context.session),
+            client: context.client.clone(),
+            application: context.application.clone(),
+            denials: Arc::clone(&context.denials),
+            is_dry_run: true,
+            groups: Mutex::default(),
+            ..*context
+        });
+        Self { context: context.map(Arc::new), ..*self }
     }
 
     /// Returns a caller that passes all checks.

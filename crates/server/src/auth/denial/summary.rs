@@ -73,6 +73,7 @@ pub(in crate::auth) struct DeniedRequest<'a> {
     pub(in crate::auth) action: Action,
     pub(in crate::auth) reason: &'static str,
     pub(in crate::auth) is_enforced: bool,
+    pub(in crate::auth) is_dry_run: bool,
 }
 
 /// The recorder of this node's denials, which it counts in memory and writes to the audit log.
@@ -96,8 +97,16 @@ impl Denials {
     }
 
     pub(in crate::auth) fn record(&self, request: DeniedRequest<'_>) {
-        let DeniedRequest { user, address, client, resource, action, reason, is_enforced } =
-            request;
+        let DeniedRequest {
+            user,
+            address,
+            client,
+            resource,
+            action,
+            reason,
+            is_enforced,
+            is_dry_run,
+        } = request;
         self.audit.record(AuditEvent {
             actor: Actor {
                 user: user.to_owned(),
@@ -107,6 +116,7 @@ impl Denials {
             },
             action: action.as_str().to_owned(),
             resource: resource.to_owned(),
+            details: if is_dry_run { "dryRun=true".to_owned() } else { String::new() },
             outcome: if is_enforced { Outcome::Refused } else { Outcome::Observed },
             ..AuditEvent::default()
         });
@@ -187,7 +197,16 @@ mod tests {
     fn denied_read<'a>(user: &'a str, client: &'a str, resource: &'a str) -> DeniedRequest<'a> {
         let address = IpAddr::from([127, 0, 0, 1]);
         let action = Action::Read;
-        DeniedRequest { user, address, client, resource, action, reason: "no", is_enforced: true }
+        DeniedRequest {
+            user,
+            address,
+            client,
+            resource,
+            action,
+            reason: "no",
+            is_enforced: true,
+            is_dry_run: false,
+        }
     }
 
     #[test]

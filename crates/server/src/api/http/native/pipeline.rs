@@ -8,7 +8,9 @@
 //! - [`options`]: the properties of a row.
 //! - [`request`], [`parameters`], [`write_query`]: the input of a handler.
 //! - [`reply`]: its responses and errors.
+//! - [`dry_run`]: the mark of a dry run in the audit log.
 
+mod dry_run;
 pub(crate) mod options;
 pub(crate) mod parameters;
 pub(crate) mod reply;
@@ -70,15 +72,11 @@ impl NativeRoute {
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        if let Err(rejection) = self.receive(&mut request, body).await {
-            return *rejection;
-        }
-        let app = request.app.clone();
-        let subject = if self.options.audits_body {
-            AuditSubject::from_body(&request.client, request.body())
-        } else {
-            None
+        let subject = match self.receive(&mut request, body).await {
+            Ok(subject) => subject,
+            Err(rejection) => return *rejection,
         };
+        let app = request.app.clone();
         let mut response = self.run(request).await;
         AuditSubject::attach(subject, &mut response);
         if self.options.revision != RevisionHeader::Omitted {
@@ -89,8 +87,13 @@ impl NativeRoute {
         response
     }
 
-    /// Runs the row's checks, and reads the body into `request`.
-    async fn receive<B>(self, request: &mut NativeRequest, body: B) -> NativeResult<()>
+    /// Runs the row's checks, and reads the body into `request`. Returns what the body adds to the
+    /// request's audit record.
+    async fn receive<B>(
+        self,
+        request: &mut NativeRequest,
+        body: B,
+    ) -> NativeResult<Option<AuditSubject>>
     where
         B: Body<Data = Bytes> + Unpin,
     {
@@ -107,7 +110,14 @@ impl NativeRoute {
         if let Some(check) = self.options.check_after_body {
             check(request)?;
         }
-        Ok(())
+        if self.options.audits_body {
+            return Ok(AuditSubject::from_body(&request.client, request.body()));
+        }
+        if self.options.has_dry_run && dry_run::is_requested(request).await? {
+            request.client.caller = request.caller().for_dry_run();
+            return Ok(Some(AuditSubject::dry_run()));
+        }
+        Ok(None)
     }
 
     /// Calls the handler. For a read, also sets the revision of the state that it read.

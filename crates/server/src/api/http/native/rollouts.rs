@@ -139,7 +139,7 @@ pub(crate) async fn create(mut request: NativeRequest) -> NativeResult<Json<Roll
         create::create(&app.node, request.caller(), new_rollout, app.deadline()).await?;
     // The request body has config content, which must not reach the audit log.
     let subject = if is_dry_run {
-        json!({"namespace": rollout.namespace, "dryRun": true})
+        json!({"namespace": rollout.namespace})
     } else {
         json!({"id": rollout.id})
     };

@@ -17,7 +17,7 @@ use crate::domain::rollout;
 
 /// The parameters that describe a request. No others are recorded, because they may hold config
 /// content, passwords or tokens.
-const NAMES: [&str; 31] = [
+const NAMES: [&str; 33] = [
     "namespaceId",
     "customNamespaceId",
     "namespace",
@@ -49,6 +49,8 @@ const NAMES: [&str; 31] = [
     "count",
     "quota",
     "maxSize",
+    "dry-run",
+    "dryRun",
 ];
 /// The names under which requests send a namespace ID.
 const NAMESPACE_NAMES: [&str; 4] = ["namespace", "customNamespaceId", "namespaceId", "tenant"];
@@ -130,6 +132,10 @@ impl AuditSubject {
             subject.add_json(name, value, SECRET_FIELDS.contains(&name.as_str()));
         }
         subject
+    }
+
+    pub(crate) fn dry_run() -> Self {
+        Self { resource: None, fields: vec![("dryRun".to_owned(), "true".to_owned())] }
     }
 
     pub(crate) fn with_resource(self, resource: &impl Resource) -> Self {

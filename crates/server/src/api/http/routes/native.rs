@@ -116,7 +116,7 @@ pub(super) const TABLE: &[RouteSpec] = table! {
     GET Root "/quorate/v1/policy" Native call!(policy::show, PLAIN_QUERY), MASKED_LIST;
     POST Root "/quorate/v1/policy/check" Native call!(policy::check, COMMAND), AUTHENTICATED;
     GET Root "/quorate/v1/problems" Native call!(health::problems, DIAGNOSIS), AUTHENTICATED;
-    POST Root "/quorate/v1/restore" Native call!(restore::apply, SYNCED_COMMAND), WRITE;
+    POST Root "/quorate/v1/restore" Native call!(restore::apply, RESTORE), WRITE;
     POST Root "/quorate/v1/restore/plan" Native call!(restore::plan, QUERY), LIST;
     GET Root "/quorate/v1/rollouts" Native call!(rollouts::list, PLAIN_QUERY), MASKED_LIST;
     POST Root "/quorate/v1/rollouts" Native call!(rollouts::create, ROLLOUT_WRITE), WRITE;
@@ -179,6 +179,7 @@ const COMMAND: RouteOptions = RouteOptions {
     revision: RevisionHeader::AfterHandler,
     auditing: Auditing::ByPermission,
     has_plan: false,
+    has_dry_run: false,
     availability: RouteAvailability::WithData,
     bypasses_budget: false,
     errors: ErrorFormat::Message,
@@ -213,7 +214,9 @@ const SERVICE_UPDATE: RouteOptions =
 const CHANGE: RouteOptions =
     RouteOptions { check_before_body: Some(changes::check_query), ..COMMAND };
 
-const PLANNED_CHANGE: RouteOptions = RouteOptions { has_plan: true, ..CHANGE };
+const PLANNED_CHANGE: RouteOptions = RouteOptions { has_plan: true, has_dry_run: true, ..CHANGE };
+
+const RESTORE: RouteOptions = RouteOptions { has_dry_run: true, ..SYNCED_COMMAND };
 
 /// An import of a ZIP archive.
 const IMPORT: RouteOptions = RouteOptions { body: BodyMode::Archive, ..CHANGE };
@@ -221,7 +224,8 @@ const IMPORT: RouteOptions = RouteOptions { body: BodyMode::Archive, ..CHANGE };
 const IMPORT_PLAN: RouteOptions = RouteOptions { body: BodyMode::Archive, ..COMMAND };
 
 /// A write of a rollout. Its handler names the audit subject, because the body can hold content.
-const ROLLOUT_WRITE: RouteOptions = RouteOptions { auditing: Auditing::Always, ..COMMAND };
+const ROLLOUT_WRITE: RouteOptions =
+    RouteOptions { has_dry_run: true, auditing: Auditing::Always, ..COMMAND };
 
 const FREEZE: RouteOptions = RouteOptions { audits_body: true, ..COMMAND };
 

@@ -10,6 +10,7 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
 
+use crate::auth::Caller;
 use crate::codec::excerpt::excerpt;
 use crate::codec::form::{FormError, FormParams};
 use crate::domain::config::listeners::{DeliveryReport, ListenerPercent, Wait};
@@ -72,6 +73,15 @@ pub(crate) fn freshness(params: &FormParams<'_>) -> Result<Consistency, InvalidO
 pub(crate) fn is_dry_run(params: &FormParams<'_>) -> Result<bool, FormError> {
     let value = params.first("dry-run")?;
     Ok(value.is_some_and(|value| value.trim() != "false"))
+}
+
+/// Returns the caller that authorizes a publish with these parameters, which may ask for a dry run.
+pub(crate) fn publisher<'a>(caller: &'a Caller, params: &FormParams<'_>) -> Cow<'a, Caller> {
+    if is_dry_run(params) == Ok(true) {
+        Cow::Owned(caller.for_dry_run())
+    } else {
+        Cow::Borrowed(caller)
+    }
 }
 
 /// The options of a publish request.

@@ -22,6 +22,8 @@ pub(crate) struct RouteOptions {
     pub(crate) auditing: Auditing,
     /// Whether the handler returns a plan for `plan=true`, for which read permission suffices.
     pub(crate) has_plan: bool,
+    /// Whether the handler writes nothing if the body has `"dryRun": true`.
+    pub(crate) has_dry_run: bool,
     pub(crate) availability: RouteAvailability,
     /// Whether a large response is sent even if the memory budget for responses is exhausted.
     pub(crate) bypasses_budget: bool,

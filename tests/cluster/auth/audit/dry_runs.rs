@@ -1,0 +1,55 @@
+//! The audit log tells a dry run from a write, whichever check rejects it.
+
+use serde_json::{Value, json};
+
+use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
+
+#[tokio::test]
+async fn only_dry_runs_are_marked_when_they_fail_or_are_denied() {
+    let auth = AuthCluster::start(1).await;
+    let headers = [("accessToken", auth.token("dev")), ("Content-Type", "application/json")];
+    let post = async |route: &str, body: Value| {
+        let path = format!("/quorate/v1/{route}");
+        let sent =
+            auth.cluster.client(0).send_bytes("POST", &path, &headers, body.to_string().into());
+        sent.await.unwrap().status
+    };
+    for (is_dry_run, name) in [(true, "dry"), (false, "real")] {
+        let changes = |namespace: &str| json!([{"publish": {"namespace": namespace, "group": "orders", "dataId": name, "content": "1"}}]);
+        let invalid =
+            json!({"changes": changes("dev"), "strategy": "unknown", "dryRun": is_dry_run});
+        assert_eq!(post("rollouts", invalid).await, 400);
+        assert_eq!(post("rollouts/7/revert", json!({"dryRun": is_dry_run})).await, 404);
+        assert_eq!(
+            post("changes", json!({"changes": changes("prod"), "dryRun": is_dry_run})).await,
+            403
+        );
+        let v2 = format!("/nacos/v2/cs/config?namespaceId=prod&group=v2&dataId={name}");
+        for path in [config_path("test", name), v2] {
+            let path = format!("{path}&content=1&dry-run={is_dry_run}");
+            assert_eq!(auth.request_as("dev", "POST", &path).await.0, 403);
+        }
+    }
+    let text = admin_ok(&auth.cluster, &["audit", "--json", "--user", "dev"]).await;
+    let found: Value = serde_json::from_str(&text).unwrap();
+    let failures = found["records"].as_array().unwrap().iter().filter(|it| it["outcome"] != "done");
+    let describe = |record: &Value| {
+        let fields = ["action", "resource", "details"].map(|name| record[name].as_str());
+        fields.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    };
+    let mut records: Vec<_> = failures.map(describe).collect();
+    records.sort();
+    let expected = [
+        "rollout create rollout (unnamed)",
+        "rollout create rollout (unnamed) dryRun=true",
+        "rollout revert rollout 7",
+        "rollout revert rollout 7 dryRun=true",
+        "write prod:orders:config/dry dryRun=true",
+        "write prod:orders:config/real",
+        "write prod:v2:config/dry dryRun=true",
+        "write prod:v2:config/real",
+        "write test:g:config/dry dryRun=true",
+        "write test:g:config/real",
+    ];
+    assert_eq!(records, expected);
+}

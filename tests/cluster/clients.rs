@@ -7,6 +7,7 @@ mod fixture;
 mod known_clients;
 mod large_content;
 mod reach;
+mod rejected_writes;
 mod revocation;
 mod scale;
 mod selection;

@@ -79,6 +79,19 @@ impl SdkConnection {
         .await;
     }
 
+    /// Returns whether the publish succeeded, which is all that an SDK tells its application.
+    pub(super) async fn publish(&mut self, name: &str, content: &str) -> bool {
+        let [tenant, group, data_id] = parts(name);
+        let body = json!({"tenant": tenant, "group": group, "dataId": data_id, "content": content});
+        self.request("ConfigPublishRequest", &body).await.is_success()
+    }
+
+    pub(super) async fn remove(&mut self, name: &str) -> bool {
+        let [tenant, group, data_id] = parts(name);
+        let body = json!({"tenant": tenant, "group": group, "dataId": data_id});
+        self.request("ConfigRemoveRequest", &body).await.is_success()
+    }
+
     /// Reads configs and then listens to them, as SDKs do.
     pub(super) async fn listen(&mut self, names: &[&str]) {
         let mut contexts = Vec::new();

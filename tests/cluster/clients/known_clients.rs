@@ -256,3 +256,36 @@ async fn wait_for_several_files_counts_deliveries() {
     let text = admin_ok(&auth.cluster, &["config", "set", SHARED, "host=db3", "--wait"]).await;
     assert!(text.contains("; received by 1 of 1 clients"), "{text}");
 }
+
+#[tokio::test]
+async fn list_of_clients_counts_outdated_configs_also_after_restart() {
+    let mut auth = AuthCluster::start(1).await;
+    publish(&auth, SHARED, SHARED_TEXT).await;
+    publish(&auth, ORDERS, ORDERS_TEXT).await;
+    let check = async |auth: &AuthCluster, viewer: &str, expected: Value| {
+        wait_until_eq(expected, async || {
+            let page = complete(auth, auth.token(viewer), "clients?summary=true").await;
+            let all = page["applications"].as_array().unwrap().iter();
+            all.map(|it| json!([it["name"], it["withOutdatedConfigs"]])).collect()
+        })
+        .await;
+    };
+    let mut payments = connect(&auth, 1, "payments").await;
+    payments.read(SHARED).await;
+    payments.listen(&[ORDERS]).await;
+    connect(&auth, 2, "job").await.read(SHARED).await;
+    check(&auth, "dev", json!([["job", 0], ["payments", 0]])).await;
+    publish(&auth, SHARED, "a: 2").await;
+    check(&auth, "dev", json!([["job", 0], ["payments", 1]])).await;
+
+    // Only the usage records still know the read.
+    restart(&mut auth).await;
+    let mut payments = connect(&auth, 1, "payments").await;
+    payments.resume(ORDERS, ORDERS_TEXT).await;
+    check(&auth, "dev", json!([["payments", 1]])).await;
+    check(&auth, "one", json!([])).await;
+    let table = admin_ok(&auth.cluster, &["client", "list"]).await;
+    assert!(table.contains("connected, with 1 outdated configuration"), "{table}");
+    publish(&auth, SHARED, SHARED_TEXT).await;
+    check(&auth, "dev", json!([["payments", 0]])).await;
+}

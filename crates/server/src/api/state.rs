@@ -8,6 +8,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use prometheus_client::registry::Registry;
 use quorate_core::capacity::CapacityPool;
+use quorate_core::key::GroupKey;
 use quorate_raft::node::Node;
 use quorate_raft::node::connection_limit::ConnectionLimiter;
 use tokio::time::Instant;
@@ -22,6 +23,7 @@ use crate::auth::{self, Auth, AuthState};
 use crate::domain::access::transaction::AccessTransaction;
 use crate::domain::ai::registry::AiRegistry;
 use crate::domain::clients::model::activity::ClientActivity;
+use crate::domain::clients::model::rejected_writes::ConfigWriter;
 use crate::domain::clients::model::survey::SURVEY_QUEUE;
 use crate::domain::clients::usage::{ReadSource, Usage};
 use crate::domain::cluster::traffic_history::TrafficSeries;
@@ -205,6 +207,16 @@ impl App {
     /// Fails unless this node's instance lists are complete. Call it before a response depends on them.
     pub(crate) async fn require_instance_lists(&self) -> Result<(), OperationError> {
         self.node.require_instance_lists(self.deadline()).await.map_err(OperationError::Read)
+    }
+
+    /// Remembers a failed write of a config for the diagnosis of its client.
+    pub(crate) fn record_failed_write(
+        &self,
+        writer: ConfigWriter,
+        key: &GroupKey,
+        failure: &OperationError,
+    ) {
+        self.client_activity.rejected_writes.record(&self.node, writer, key, failure);
     }
 
     /// Checks the host name of a request against the current auth mode: see [`HostFilter::check`].

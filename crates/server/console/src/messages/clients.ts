@@ -82,6 +82,20 @@ export const CLIENTS = {
     "Denied: user {user} needs {action} on {resource}.",
     "请求被拒绝：用户 {user} 需要 {resource} 的 {action} 权限。",
   ],
+  findingRejected_policy: ["The policy rejected the client's write of {resource}.", "策略拒绝了客户端对 {resource} 的写入。"],
+  findingRejected_rollout: [
+    "A running rollout blocked the client's write of {resource}.",
+    "进行中的发布单阻止了客户端对 {resource} 的写入。",
+  ],
+  findingRejected_validation: [
+    "The client's write of {resource} failed validation.",
+    "客户端对 {resource} 的写入未通过校验。",
+  ],
+  findingRejected_quota: ["The client's write of {resource} exceeded a quota.", "客户端对 {resource} 的写入超出了配额。"],
+  findingRepeatWrite: [
+    "Remove the cause. Then restart the application, unless it retries.",
+    "请先消除原因。如果应用不会重试，请重启应用。",
+  ],
   findingWrongNamespace: [
     "Uses namespace {namespace}. Did you mean the namespace ID {id}?",
     "使用了命名空间 {namespace}。是否应为命名空间 ID {id}？",
@@ -147,6 +161,7 @@ export const CLIENTS = {
   clientEnd_unknown: ["Ended for an unknown reason", "已结束，原因未知"],
   clientPasswordExpires: ["Old password expires at {time}", "旧密码将于 {time} 失效"],
   clientTokenExpires: ["API token {id} expires at {time}", "API 令牌 {id} 将于 {time} 过期"],
+  clientsOutdated: ["With an outdated configuration: {n}", "{n} 个持有旧版本的配置"],
   clientsWithOldPassword: ["Using the old password: {n}", "{n} 个仍在使用旧密码"],
   clientRevoked: ["Credential revoked", "凭据已吊销"],
   itemStatus_missing: ["Does not exist", "不存在"],

@@ -217,7 +217,7 @@ pub(super) async fn publish(
 ) -> Result<HandlerOutput, JsonError> {
     let RequestContext { server, connection, caller } = context;
     let bytes = fields.len();
-    let connection = Arc::clone(connection);
+    let sender = Arc::clone(connection);
     let author = caller.clone();
     let read = off_thread(bytes > LARGE_BYTES, move || {
         let sent_key = SentKey::read(&fields)?;
@@ -225,7 +225,7 @@ pub(super) async fn publish(
         let cas = fields.text("casMd5")?.filter(|md5| !md5.trim().is_empty());
         let addition = fields.object("additionMap")?;
         // The request buffer is freed in this closure, since the content has been copied out.
-        read_publish(&connection, &author, &sent_key, content, cas, addition)
+        read_publish(&sender, &author, &sent_key, content, cas, addition)
     });
     let request = match read.await.map_err(|_| JsonError::Malformed)? {
         Ok(request) => request,
@@ -238,9 +238,13 @@ pub(super) async fn publish(
         return Ok(empty_output(Err(denied.into())));
     }
     let started = std::time::Instant::now();
+    let key = GroupKey::clone(&request.key);
     let outcome = config::publish(&server.app.node, request, server.app.deadline()).await;
     server.app.metrics.record_publish(started.elapsed());
-    Ok(empty_output(outcome.map(drop).map_err(|failure| to_grpc_error(&failure))))
+    Ok(empty_output(outcome.map(drop).map_err(|failure| {
+        server.app.record_failed_write(connection.config_writer(), &key, &failure);
+        to_grpc_error(&failure)
+    })))
 }
 
 /// The reason why a request is not a valid publish.
@@ -335,6 +339,7 @@ pub(super) async fn remove(
     let write_source = write_source(connection, caller, None, note.as_deref());
     let node = &server.app.node;
     let deadline = server.app.deadline();
+    let removed = GroupKey::clone(&key);
     let outcome = match tag {
         None => config::remove(node, key, write_source, deadline).await,
         Some(tag) => {
@@ -342,6 +347,7 @@ pub(super) async fn remove(
         }
     };
     Ok(empty_output(outcome.map(drop).map_err(|failure| {
+        server.app.record_failed_write(connection.config_writer(), &removed, &failure);
         let error = to_grpc_error(&failure);
         // Clear the error code, because Nacos sets none when a removal fails.
         if failure.is_blocked() { error } else { GrpcError { error: 0, ..error } }

@@ -47,7 +47,7 @@ pub struct AffectedClients {
 /// Counts the clients of a local user on all nodes.
 pub(crate) async fn count(node: &Node, user: String) -> AffectedClients {
     let target = ListTarget::Selected(ClientSelection::Name(user.clone()));
-    let scope = ListScope { target, has_logins: false };
+    let scope = ListScope { target, has_logins: false, finds_outdated: false };
     let ListReports { mut reports, silent_nodes, .. } =
         Box::pin(listing::collect(node, &scope, PEER_TIMEOUT)).await;
     let is_partial = silent_nodes > 0 || reports.iter().any(|report| report.is_cut);

@@ -32,6 +32,10 @@ pub enum ClientFinding {
         user: String,
         action: String,
         resource: String,
+        /// Present if the user has the permission, and the write failed for this reason.
+        // Not a kind of its own, because release 0.8.0 rejects a kind that it does not know.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rejection: Option<WriteRejection>,
     },
     /// The client uses `namespace`, which resembles the namespace `id` or lacks its items.
     WrongNamespace {
@@ -73,12 +77,52 @@ pub enum ClientFinding {
     },
 }
 
+/// The reason why a permitted write of a config failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub enum WriteRejection {
+    Policy,
+    Rollout,
+    Validation,
+    Quota,
+}
+
+impl WriteRejection {
+    /// Returns the subject of a sentence about the rejection.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Policy => "the namespace's policy",
+            Self::Rollout => "a running rollout",
+            Self::Validation => "a validation rule",
+            Self::Quota => "a quota",
+        }
+    }
+
+    const fn remedy(self) -> &'static str {
+        match self {
+            Self::Policy => {
+                "Exempt the configuration in the policy (for Dubbo, with exemptDubbo), or wait until the freeze ends"
+            }
+            Self::Rollout => "Wait until the rollout ends, or abort it",
+            Self::Validation => "Correct the application's content or the rule",
+            Self::Quota => "Raise the quota, or delete configurations",
+        }
+    }
+}
+
 impl ClientFinding {
+    /// Returns whether this is a write that failed although the user may write.
+    pub(crate) const fn is_rejection(&self) -> bool {
+        matches!(self, Self::Denied { rejection: Some(_), .. })
+    }
+
     /// Returns the name of the variant in problem codes.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
             Self::LoginFailed { .. } => "login_failed",
             Self::NeverConnected { .. } => "never_connected",
+            Self::Denied { rejection: Some(_), .. } => "write_rejected",
             Self::Denied { .. } => "denied",
             Self::WrongNamespace { .. } => "wrong_namespace",
             Self::Missing { .. } => "missing",
@@ -104,10 +148,13 @@ impl ClientFinding {
             Self::NeverConnected { port } => {
                 format!("Logged in but never connected: gRPC port {port} may be blocked.")
             }
-            Self::Denied { user, action, resource } if user.is_empty() => {
+            Self::Denied { resource, rejection: Some(rejection), .. } => {
+                format!("The client's write of {resource} was rejected by {}.", rejection.name())
+            }
+            Self::Denied { user, action, resource, .. } if user.is_empty() => {
                 format!("Denied: a client without valid credentials needs {action} on {resource}.")
             }
-            Self::Denied { user, action, resource } => {
+            Self::Denied { user, action, resource, .. } => {
                 format!("Denied: user {user} needs {action} on {resource}.")
             }
             Self::WrongNamespace { namespace, id } => {
@@ -156,6 +203,9 @@ impl ClientFinding {
             Self::NeverConnected { .. } => {
                 "Open the HTTP port plus 1000 (by default, 9848) in firewalls and load balancers."
                     .into()
+            }
+            Self::Denied { rejection: Some(rejection), .. } => {
+                format!("{}. Then restart the application, unless it retries.", rejection.remedy())
             }
             Self::Denied { user, .. } if user.is_empty() => {
                 "Give the application a valid user name and password.".into()

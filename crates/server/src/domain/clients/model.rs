@@ -1,7 +1,7 @@
 //! Answers which application a client belongs to, what it holds, and how it started and ended.
 //!
 //! 1. Each node keeps the [`facts`] of its channels: connections, long polls, HTTP instances and
-//!    requests. [`activity`] retains them after a channel has closed.
+//!    requests. [`activity`] retains them after a channel has closed, and has the [`rejected_writes`].
 //! 2. For a query, each node selects some from its [`sources`] ([`local`]), and builds a [`report`].
 //! 3. The querying node [`join`]s the channels of all nodes, and asks each [`process`].
 //!
@@ -21,6 +21,7 @@ pub(crate) mod local;
 pub(crate) mod past_reads;
 pub(crate) mod process;
 pub(crate) mod registrants;
+pub(crate) mod rejected_writes;
 pub(crate) mod report;
 mod report_builder;
 pub(crate) mod selection;

@@ -144,6 +144,9 @@ pub(crate) struct ClientsParams {
     pub(crate) hosts: Option<ClientHosts>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) omits_logins: bool,
+    /// Whether a report of [`ClientScope::All`] names the addresses with an outdated past read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) finds_outdated: bool,
 }
 
 /// The clients whose addresses a node searches for.

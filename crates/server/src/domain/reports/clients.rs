@@ -38,12 +38,12 @@ use crate::auth::{Action, Area, Caller};
 pub use crate::domain::clients::finding::ClientFinding;
 pub(crate) use crate::domain::clients::item::{ItemName, ItemSuggestion};
 pub use crate::domain::clients::item::{ItemRelation, ItemStatus};
-use crate::domain::clients::model;
 use crate::domain::clients::model::listing::{ListReports, ListScope, ListTarget};
 use crate::domain::clients::model::report::NodeClients;
 use crate::domain::clients::model::survey::{
     ClientSurvey, HoldingGap, LIST_TIMEOUT, ReadHistory, SurveyFailure,
 };
+use crate::domain::clients::model::{self, past_reads};
 use crate::domain::operation::paging::ListSlice;
 
 const MAX_CAUSES: usize = 100;
@@ -125,7 +125,7 @@ async fn search<T: Send + 'static>(
             let is_found = !groups.is_empty();
             (summarize(&own_filter, &own_viewer, groups, holders), is_found)
         };
-        survey(node, viewer, target, filter.client.clone(), select).await
+        survey(node, viewer, target, Some(filter.client.clone()), select).await
     };
     let address = filter.address_target();
     // An application name can look like an ID or an address.
@@ -168,6 +168,7 @@ fn applications(groups: &[ClientGroup]) -> Vec<ApplicationRow> {
         sum.with_problems += usize::from(group.has_problems());
         let has_own_problem = group.findings().into_iter().any(|it| is_own_problem(group, it));
         sum.with_own_problems += usize::from(has_own_problem || group.loses_access_soon());
+        sum.with_outdated_configs += usize::from(row.outdated_configs > 0);
         sum.with_old_password += usize::from(group.uses_old_password());
         sum.expiring_credential =
             row.expiring_credentials.into_iter().chain(sum.expiring_credential.take()).min();
@@ -196,7 +197,7 @@ pub(crate) async fn findings(
         (group_by_cause(&groups), group_by_credential(&groups))
     };
     let Surveyed { summary, silent_nodes, is_cut, refresh_after_ms, .. } =
-        survey(node, viewer, target, String::new(), summarize).await?;
+        survey(node, viewer, target, None, summarize).await?;
     let is_overloaded = summary.is_none();
     let (mut causes, credentials) = summary.unwrap_or_default();
     let is_cut = is_cut || causes.len() > MAX_CAUSES;
@@ -221,16 +222,18 @@ struct Surveyed<T> {
 }
 
 /// Collects and diagnoses the clients of all nodes, and summarizes them on a blocking thread. `client`
-/// is the [`ClientFilter::client`] whose holdings are needed, or empty.
+/// is the [`ClientFilter::client`] whose holdings are needed. If it is empty, they are those of the
+/// clients that may be outdated, and with `None` there are none.
 async fn survey<T: Send + 'static>(
     node: &Node,
     viewer: &Caller,
     target: ListTarget,
-    client: String,
+    client: Option<String>,
     summarize: impl FnOnce(Vec<ClientGroup>, &[Holder<'_>]) -> T + Send + 'static,
 ) -> Result<Surveyed<T>, SurveyFailure> {
     let sees_all = viewer.can_in_area(Area::Clients, Action::Read);
-    let scope = ListScope { target, has_logins: sees_all };
+    let scope =
+        ListScope { target, has_logins: sees_all, finds_outdated: client.as_deref() == Some("") };
     let Some((survey, listed)) = ClientSurvey::list(node, scope).await else {
         let gaps = [HoldingGap::Overloaded].into();
         return Ok(Surveyed {
@@ -256,8 +259,12 @@ async fn survey<T: Send + 'static>(
         }
         changes.find_deletions(&own_node, &reports);
         let missing = missing_items(&reports);
+        let outdated =
+            reports.iter_mut().flat_map(|it| std::mem::take(&mut it.addresses)).collect();
         let processes = model::processes(&own_node, reports);
-        let addresses = filter::addresses_of(&client, &processes, &own_viewer);
+        let mut addresses =
+            filter::addresses_of(&client.unwrap_or_default(), &processes, &own_viewer);
+        addresses.extend(past_reads::affected_addresses(&processes, &outdated));
         (changes, missing, processes, addresses)
     });
     let (mut survey, (changes, missing, processes, addresses)) = joined.await?;

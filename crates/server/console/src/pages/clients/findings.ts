@@ -21,6 +21,7 @@ export function findingCause(finding: Finding): string {
     case "neverConnected":
       return t("findingNeverConnected", { port: String(finding.port) });
     case "denied":
+      if (finding.rejection) return t(`findingRejected_${finding.rejection}`, { resource: finding.resource });
       return t(finding.user === "" ? "findingAnonymous" : "findingDenied", finding);
     case "wrongNamespace":
       return t("findingWrongNamespace", finding);
@@ -51,6 +52,7 @@ export function findingCause(finding: Finding): string {
 
 export function findingNextStep(finding: Finding): string {
   if (isRevocation(finding)) return t("findingRenewCredential");
+  if (finding.kind === "denied" && finding.rejection) return t("findingRepeatWrite");
   if (finding.kind === "denied" && finding.user === "") return t("findingStep_loginFailed");
   if (finding.kind === "missing" && finding.suggestion === null)
     return t(finding.item.kind === "config" ? "findingPublishConfig" : "findingStartProvider");

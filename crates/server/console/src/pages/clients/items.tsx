@@ -37,7 +37,7 @@ export function FindingText({ finding }: { finding: Finding }): JSX.Element {
             {t("goTo", { name: finding.suggestion.item.name })}
           </a>
         )}
-        {finding.kind === "denied" && finding.user !== "" && can("r", { area: "access" }) && (
+        {finding.kind === "denied" && !finding.rejection && finding.user !== "" && can("r", { area: "access" }) && (
           <a class="link" href={href("access", { tab: "mode", q: finding.resource })}>
             {t("clientViewDenial")}
           </a>

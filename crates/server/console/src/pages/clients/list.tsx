@@ -42,19 +42,19 @@ function verdictOf(application: Application, problems: Problem[]): Verdict {
 const hasProblems = ({ ailingClients, serviceProblems }: Verdict): boolean =>
   ailingClients + serviceProblems.length > 0;
 
-const rank = (it: Verdict): number => (hasProblems(it) ? 0 : it.application.crashes > 0 ? 1 : 2);
+const rank = (it: Verdict): number => (hasProblems(it) ? 0 : it.application.crashes + it.application.withOutdatedConfigs > 0 ? 1 : 2);
 
 function Row({ verdict, members }: { verdict: Verdict; members: Client[] }): JSX.Element {
   const { application, ailingClients, serviceProblems } = verdict;
   const { name, nameSource, namespaces, clients, connected, withProblems, crashes, sdks } = application;
-  const { withOldPassword, expiringCredential } = application;
+  const { withOldPassword, withOutdatedConfigs, expiringCredential } = application;
   const [worst] = serviceProblems;
   const findings = members.flatMap((it) => it.findings);
   const revocation = findings.find(isRevocation);
   const finding = revocation ?? findings.find((it) => it.kind !== "down") ?? findings[0];
   // The finding expires after a few minutes, but the application is locked out until a client connects again.
   const isRevoked = revocation !== undefined || (connected === 0 && members.some((it) => isRevocation(it.end)));
-  const isQuiet = connected > 0 && withProblems + crashes === 0;
+  const isQuiet = connected > 0 && withProblems + crashes + withOutdatedConfigs === 0;
   return (
     <tr>
       <td>
@@ -75,6 +75,7 @@ function Row({ verdict, members }: { verdict: Verdict; members: Client[] }): JSX
           {!hasProblems(verdict) && !isRevoked && (
             <Status tone={isQuiet ? "good" : "neutral"}>{t("clientsConnected", { n: connected })}</Status>
           )}
+          {withOutdatedConfigs > 0 && <Status tone="warn">{t("clientsOutdated", { n: withOutdatedConfigs })}</Status>}
           {withOldPassword > 0 && <Status>{t("clientsWithOldPassword", { n: withOldPassword })}</Status>}
         </span>
         {expiringCredential && <small class="cell-note">{expiryText(expiringCredential)}</small>}

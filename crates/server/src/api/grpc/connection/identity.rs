@@ -9,6 +9,7 @@ use crate::api::grpc::payload::truncate;
 use crate::domain::clients::application::chosen_name;
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::model::facts::{ChannelFacts, connection_id, credential_id};
+use crate::domain::clients::model::rejected_writes::ConfigWriter;
 use crate::domain::clients::model::report::{ChannelKind, ClientChannel};
 
 impl Connection {
@@ -23,6 +24,14 @@ impl Connection {
         let application = self.application().unwrap_or_default();
         let caller = self.caller();
         ClientIdentity::new(&self.reported_address(), application, caller.identity().0, sdk)
+    }
+
+    pub(in crate::api::grpc) fn config_writer(&self) -> ConfigWriter {
+        ConfigWriter {
+            client: self.identity(),
+            address: self.peer.ip(),
+            port: Some(self.peer.port()),
+        }
     }
 
     /// Lets queries find the connection by its current user, application name and address.

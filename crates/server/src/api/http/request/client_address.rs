@@ -14,6 +14,7 @@ use crate::audit::Actor;
 use crate::auth::Caller;
 use crate::codec::hex_and_address;
 use crate::domain::clients::client_identity::ClientIdentity;
+use crate::domain::clients::model::rejected_writes::ConfigWriter;
 use crate::platform::fd_limit::is_localhost;
 
 pub(crate) static CONSOLE: HeaderName = HeaderName::from_static("quorate-console");
@@ -171,6 +172,11 @@ pub(crate) fn sdk(headers: &HeaderMap) -> &str {
 pub(crate) fn identity(headers: &HeaderMap, peer: IpAddr, caller: &Caller) -> ClientIdentity {
     let application = app(headers).unwrap_or_default();
     ClientIdentity::new(&ip(headers, peer), application, caller.identity().0, sdk(headers))
+}
+
+pub(crate) fn config_writer(client: &Client, headers: &HeaderMap) -> ConfigWriter {
+    let identity = identity(headers, client.peer, &client.caller);
+    ConfigWriter { client: identity, address: client.address, port: None }
 }
 
 #[cfg(test)]

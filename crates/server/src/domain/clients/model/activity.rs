@@ -15,6 +15,7 @@ use quorate_core::watch::{ClientMd5, WaiterId};
 use quorate_raft::node::Node;
 
 use super::facts::{ChannelFacts, ChannelHistory, FactSelector, FactStore, credential_id};
+use super::rejected_writes::RejectedWrites;
 use super::report::{
     ChannelKind, ClientChannel, Contact, ContactKind, ContactTimes, RECENT_REQUEST_MS,
 };
@@ -44,6 +45,7 @@ pub(crate) struct ClientActivity {
     pub(super) started_ms: u64,
     /// The signatures of the open connections.
     pub(crate) signatures: SignatureTable,
+    pub(crate) rejected_writes: RejectedWrites,
     contacts: ActivityTable<Contact, ContactTimes>,
     /// The last long poll of each client, by the hash of what the watch index knows about a poll.
     polls: FactStore<16>,
@@ -62,6 +64,7 @@ impl ClientActivity {
         Self {
             started_ms: clock::unix_ms(),
             signatures: SignatureTable::default(),
+            rejected_writes: RejectedWrites::default(),
             contacts: Mutex::default(),
             polls: FactStore::default(),
             closed: FactStore::default(),

@@ -40,6 +40,8 @@ pub(crate) struct ListScope {
     pub(crate) target: ListTarget,
     /// Whether the list has the clients that did not get past their login.
     pub(crate) has_logins: bool,
+    /// Whether the reports name the addresses with an outdated past read.
+    pub(crate) finds_outdated: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -53,7 +55,7 @@ pub(crate) struct ListReports {
 
 /// Collects the reports. `timeout` applies to one round, and is less once a node has not responded.
 pub(crate) async fn collect(node: &Node, scope: &ListScope, timeout: Duration) -> ListReports {
-    let rounds = ListRounds { node, has_logins: scope.has_logins, timeout, silent_nodes: 0 };
+    let rounds = ListRounds { node, scope, timeout, silent_nodes: 0 };
     match &scope.target {
         ListTarget::All => rounds.list(None, None).await,
         ListTarget::Address(address) => rounds.list_address(address).await,
@@ -63,7 +65,7 @@ pub(crate) async fn collect(node: &Node, scope: &ListScope, timeout: Duration) -
 
 struct ListRounds<'a> {
     node: &'a Node,
-    has_logins: bool,
+    scope: &'a ListScope,
     timeout: Duration,
     /// The most nodes that did not respond to one search.
     silent_nodes: usize,
@@ -71,7 +73,8 @@ struct ListRounds<'a> {
 
 impl ListRounds<'_> {
     fn params(&self) -> ClientsParams {
-        ClientsParams { omits_logins: !self.has_logins, ..ClientsParams::default() }
+        let ListScope { has_logins, finds_outdated, .. } = *self.scope;
+        ClientsParams { omits_logins: !has_logins, finds_outdated, ..ClientsParams::default() }
     }
 
     async fn list(&self, address_hash: Option<String>, hosts: Option<ClientHosts>) -> ListReports {

@@ -10,11 +10,11 @@ use quorate_core::key::GroupKey;
 use super::facts::ChannelFacts;
 use super::join::MAX_ITEMS;
 use super::past_reads;
+use super::rejected_writes::DeniedUse;
 use super::report::{ChannelKind, NodeClients, short_hash};
 use super::report_builder::ReportBuilder;
 use super::selection::{ClientSelector, remove_connected};
 use super::sources::ClientSources;
-use crate::auth::ClientDenial;
 use crate::domain::clients::frameworks::is_dubbo;
 use crate::domain::clients::item::ItemName;
 use crate::domain::clients::signature::{ChannelSignature, NameProbe, namespace_hash};
@@ -87,7 +87,7 @@ fn list(sources: ClientSources<'_>, params: &ClientsParams) -> NodeClients {
         Some(hosts) => is_among(&hosts.addresses, address),
         None => hash.is_none_or(|hash| short_hash(&ip::canonical(address)) == hash),
     };
-    let denials = sources.auth.unresolved_denials();
+    let denials = sources.denials();
     let mut probe = NameProbe::default();
     let mut all = if let Some(hosts) = &params.hosts {
         probe = NameProbe::new(&hosts.addresses);
@@ -108,7 +108,13 @@ fn list(sources: ClientSources<'_>, params: &ClientsParams) -> NodeClients {
     let limited = sources.activity.rate_limited(clock::unix_ms()).into_iter();
     let limited = limited.filter(|it| has_address(&it.identity.address));
     all.extend(limited.map(|channel| ChannelFacts { channel, ..ChannelFacts::default() }));
-    builder.finish(all)
+    let mut report = builder.finish(all);
+    if params.finds_outdated {
+        let state = sources.node.store().snapshot();
+        report.addresses =
+            past_reads::outdated_addresses(sources.usage, &state, &probe, &has_address);
+    }
+    report
 }
 
 /// Visits every channel, and returns those with a selected address.
@@ -163,10 +169,11 @@ fn with_connections<'a>(
 fn connections_from(
     sources: ClientSources<'_>,
     hosts: &ClientHosts,
-    denials: &[(ClientDenial, u64)],
+    denials: &[DeniedUse],
 ) -> Vec<ChannelFacts> {
-    let denied = denials.iter().filter(|(it, _)| hosts.addresses.contains(&it.address.to_string()));
-    let denied: HashSet<_> = denied.filter_map(|(it, _)| Some((it.address, it.port?))).collect();
+    let denied = denials.iter().map(|it| &it.denial);
+    let denied = denied.filter(|it| hosts.addresses.contains(&it.address.to_string()));
+    let denied: HashSet<_> = denied.filter_map(|it| Some((it.address, it.port?))).collect();
     if denied.is_empty() && hosts.sockets.is_empty() {
         return Vec::new();
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
+use quorate_core::store::State;
 
 use super::facts::connection_id;
 use super::process::{ClientProcess, ReportedChannel};
@@ -37,10 +38,47 @@ pub(super) fn select(usage: &Usage, addresses: &BTreeSet<String>) -> Vec<PastRea
     all.into_iter().map(|(reader, reads)| PastReads { reader, reads }).collect()
 }
 
+/// Returns the selected addresses whose last recorded read of a config is not that of its regular
+/// version. Only there can a past read make a client outdated. Blocking.
+pub(super) fn outdated_addresses(
+    usage: &Usage,
+    state: &State,
+    probe: &NameProbe,
+    has_address: &dyn Fn(&str) -> bool,
+) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    // The reads of one config are adjacent, so a single entry saves most lookups.
+    let mut current: Option<(GroupKey, Option<u64>)> = None;
+    let may_match = |_: &GroupKey, readers: &NameBits| probe.may_match(readers);
+    usage.configs.visit_selected(0, may_match, |key, read| {
+        current.take_if(|(other, _)| other != key);
+        let (_, revision) = current.get_or_insert_with(|| {
+            (key.clone(), state.config(key).map(|it| it.modify_revision().0))
+        });
+        if read.revision != *revision && has_address(&read.client.address) {
+            found.insert(ip::canonical(&read.client.address).into_owned());
+        }
+    });
+    found
+}
+
 impl PastRead {
     pub(super) fn item(&self) -> Option<ItemName> {
         GroupKey::from_record(&self.config).ok().map(|key| ItemName::new(&key))
     }
+}
+
+/// Returns those of `addresses` at which a running process can hold a config that its open connections
+/// do not know of.
+pub(crate) fn affected_addresses(
+    processes: &[ClientProcess],
+    addresses: &BTreeSet<String>,
+) -> Vec<String> {
+    let present = processes.iter().filter(|it| addresses.contains(&it.identity.address));
+    let affected = present.filter(|it| {
+        it.end().is_none() && !first_connection(it).is_some_and(|first| first.is_open())
+    });
+    affected.map(|it| it.identity.address.clone()).collect()
 }
 
 /// A recorded read of a process.

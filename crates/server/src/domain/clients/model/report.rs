@@ -29,7 +29,8 @@ pub(crate) struct NodeClients {
     pub(crate) channels: Vec<ClientChannel>,
     pub(crate) contacts: Vec<(Contact, ContactTimes)>,
     pub(crate) is_cut: bool,
-    /// The result for a scope that only finds addresses.
+    /// The result for a scope that only finds addresses. In a list of clients, the addresses from which
+    /// a usage record has a read of an earlier version.
     pub(crate) addresses: BTreeSet<String>,
     /// The node's clock.
     pub(crate) now_ms: u64,
@@ -158,6 +159,10 @@ impl ItemUse {
             empty_clusters,
             is_withdrawn,
         }
+    }
+
+    pub(crate) fn lacks_permission(&self) -> bool {
+        self.denial.as_ref().is_some_and(|it| !it.is_rejection())
     }
 
     pub(crate) fn has_listened(&self) -> bool {

@@ -12,6 +12,7 @@ use quorate_core::store::ResolvedConfig;
 use quorate_raft::node::Node;
 
 use super::facts::{ChannelFacts, ConfigFacts, connection_id, registrant_id};
+use super::rejected_writes::DeniedUse;
 use super::report::{
     ChannelKind, ClientChannel, HeldVersion, ItemUse, NodeClients, RECENT_REQUEST_MS, ReportedItem,
 };
@@ -410,7 +411,7 @@ impl<'a> ReportBuilder<'a> {
 
     pub(super) fn add_denials(
         &mut self,
-        mut denials: Vec<(ClientDenial, u64)>,
+        mut denials: Vec<DeniedUse>,
         channels: &[ChannelFacts],
         has_address: &dyn Fn(&str) -> bool,
     ) {
@@ -420,12 +421,9 @@ impl<'a> ReportBuilder<'a> {
             .filter_map(|it| Some(((it.socket?.ip(), Some(it.socket?.port())), &it.channel)));
         let sockets: HashMap<_, _> = sockets.collect();
         let mut seen = HashSet::new();
-        denials.sort_by_key(|(it, _)| !sockets.contains_key(&(it.address, it.port)));
-        for (
-            ClientDenial { address, application, user, sdk: agent, port, key, action, .. },
-            last_ms,
-        ) in denials
-        {
+        denials.sort_by_key(|it| !sockets.contains_key(&(it.denial.address, it.denial.port)));
+        for DeniedUse { denial, rejection, last_ms } in denials {
+            let ClientDenial { address, application, user, sdk: agent, port, key, action } = denial;
             let client = ClientIdentity::new(&address.to_string(), &application, &user, &agent);
             let resource = key.path().to_string();
             // A denial on a known connection replaces those on the client's earlier ones.
@@ -458,6 +456,7 @@ impl<'a> ReportBuilder<'a> {
                 user: user.to_string(),
                 action: action.letter().into(),
                 resource,
+                rejection,
             };
             let used = ItemUse {
                 denial: Some(Box::new(finding)),

@@ -15,6 +15,7 @@ use quorate_raft::node::Node;
 
 use super::connection_history::login_key;
 use super::facts::ChannelFacts;
+use super::rejected_writes::DeniedUse;
 use super::report::{ContactKind, RECENT_REQUEST_MS, short_hash};
 use super::sources::ClientSources;
 use crate::codec::fast_hash::FastHash;
@@ -254,7 +255,7 @@ impl<'a> ClientSelector<'a> {
 
     /// Returns the addresses of the selected requests: recent reads and lookups, and denials.
     pub(super) fn request_addresses(&self) -> Vec<String> {
-        let ClientSources { auth, usage, .. } = self.sources;
+        let usage = self.sources.usage;
         let since_ms = self.now_ms.saturating_sub(RECENT_REQUEST_MS);
         let http = NameBits::new(HTTP_READER);
         let mut configs = Vec::new();
@@ -285,7 +286,7 @@ impl<'a> ClientSelector<'a> {
         }
         let mut found = Vec::from_iter(configs.into_iter().map(|(_, address)| address));
         found.extend(services.into_iter().map(|(_, address)| address));
-        for (denial, _) in auth.unresolved_denials() {
+        for DeniedUse { denial, .. } in self.sources.denials() {
             let path = denial.key.path();
             let client = ClientIdentity::new("", &denial.application, &denial.user, "");
             if self.may_have_item(path.namespace, path.name) || self.has_client(&client) {

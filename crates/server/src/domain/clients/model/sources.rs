@@ -9,6 +9,7 @@ use quorate_raft::node::Node;
 use super::activity::ClientActivity;
 use super::facts::ChannelFacts;
 use super::registrants::HttpRegistrants;
+use super::rejected_writes::DeniedUse;
 use crate::auth::Auth;
 use crate::domain::clients::signature::ChannelSignature;
 use crate::domain::clients::usage::Usage;
@@ -50,4 +51,14 @@ pub(crate) struct ClientSources<'a> {
     pub(crate) is_deleted: &'a dyn Fn(&ServiceKey) -> bool,
     /// Returns the services of a namespace.
     pub(crate) services_in: &'a dyn Fn(&str) -> BTreeSet<ServiceKey>,
+}
+
+impl ClientSources<'_> {
+    /// Returns the unresolved denials and rejected writes.
+    pub(super) fn denials(&self) -> Vec<DeniedUse> {
+        let mut all = self.activity.rejected_writes.unresolved(&self.node.store().snapshot());
+        let denied = self.auth.unresolved_denials().into_iter();
+        all.extend(denied.map(|(denial, last_ms)| DeniedUse { denial, rejection: None, last_ms }));
+        all
+    }
 }

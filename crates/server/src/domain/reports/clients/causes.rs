@@ -93,7 +93,8 @@ pub(super) fn group_by_cause(groups: &[ClientGroup]) -> Vec<ClientCause> {
         for finding in own {
             let cause = if let ClientFinding::LoginFailed { user, .. } = finding {
                 failures.of_user(user).unwrap_or(finding)
-            } else if matches!(finding, ClientFinding::Denied { user, .. } if user.is_empty()) {
+            } else if matches!(finding, ClientFinding::Denied { user, rejection: None, .. } if user.is_empty())
+            {
                 // Each resource would repeat that the client needs a credential.
                 *first_denial.get_or_insert_with(|| failures.of_client(group).unwrap_or(finding))
             } else {

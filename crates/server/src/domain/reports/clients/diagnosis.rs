@@ -91,7 +91,7 @@ impl<'a> RequestPattern<'a> {
         let has_listened = uses.iter().any(|(_, used)| used.has_listened());
         let mut denied = uses
             .iter()
-            .filter(|(it, used)| used.denial.is_some() && it.name.namespace == PUBLIC_NAMESPACE);
+            .filter(|(it, used)| used.lacks_permission() && it.name.namespace == PUBLIC_NAMESPACE);
         let omitted_namespace = denied.find_map(|(it, _)| {
             let found = suggester.suggest(&it.name).filter(|_| !suggester.exists(&it.name))?;
             (found.difference == NameDifference::Namespace).then_some(found.item.namespace)
@@ -129,6 +129,7 @@ impl<'a> RequestPattern<'a> {
             id: id.into(),
         };
         let finding = match used.status {
+            ItemStatus::Denied if !used.lacks_permission() => used.denial.as_deref().cloned(),
             ItemStatus::Denied => {
                 let omitted = self
                     .omitted_namespace

@@ -84,6 +84,7 @@ impl ClientGroup {
         let names: HashSet<_> = self.items.iter().map(|it| &it.item).collect();
         let count = |kind| names.iter().filter(|it| it.kind == kind).count();
         let protocols = channels().map(|it| if it.kind.is_grpc() { "grpc" } else { "http" });
+        let is_connected = channels().any(|it| it.is_open());
         ClientRow {
             id: self.id.clone(),
             application: self.name.clone(),
@@ -95,10 +96,15 @@ impl ClientGroup {
             agent: self.identity.sdk.clone(),
             protocols: protocols.map(str::to_owned).collect(),
             nodes: self.channels.iter().map(|it| it.node.to_string()).collect(),
-            is_connected: channels().any(|it| it.is_open()),
+            is_connected,
             last_seen_ms: channels().map(|it| it.last_ms).max().unwrap_or_default(),
             configs: count(ClientItemKind::Config),
             services: count(ClientItemKind::Service),
+            outdated_configs: self
+                .items
+                .iter()
+                .filter(|it| is_connected && it.is_outdated())
+                .count(),
             problems: findings.len(),
             findings: findings.into_iter().take(MAX_ROW_FINDINGS).cloned().collect(),
             items: None,

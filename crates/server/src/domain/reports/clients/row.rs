@@ -36,6 +36,9 @@ pub struct ClientRow {
     pub last_seen_ms: u64,
     pub configs: usize,
     pub services: usize,
+    /// Number of configs of which a connected client has an earlier version. That is a finding only if
+    /// the client listens to the config.
+    pub outdated_configs: usize,
     /// Number of findings, which can exceed the length of `findings`.
     pub problems: usize,
     /// The first 3, or 1,000 with the client parameter.
@@ -112,6 +115,8 @@ pub struct ApplicationRow {
     pub(super) crashes: usize,
     /// The readable services that the clients register, or registered before they ended.
     pub(super) services: BTreeSet<ItemName>,
+    /// Number of connected clients that have an earlier version of a config.
+    pub(super) with_outdated_configs: usize,
     /// Number of clients that are connected with an old password.
     pub(super) with_old_password: usize,
     /// The credential of these clients that expires first.
@@ -169,6 +174,12 @@ impl ClientItem {
             is_routine: false,
             is_deleted: false,
         }
+    }
+
+    /// Returns whether the client has another version than the one that it would receive now.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.state == Some(HoldingState::Outdated)
+            || self.state == Some(HoldingState::Unknown) && self.revision != self.current_revision
     }
 
     /// Orders the items of a client, worst first.

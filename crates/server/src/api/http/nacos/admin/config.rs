@@ -108,6 +108,7 @@ pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError>
     let is_large = request.body.bytes.len() > body::LARGE_BYTES;
     let app = request.app.clone();
     let caller = request.client.caller.clone();
+    let writer = client_address::config_writer(&request.client, &request.parts.headers);
     // A large body is parsed on a blocking thread, and is dropped together with the request.
     let read = body::off_thread(is_large, move || Ok(read_publish(&request)));
     let (publish, options) = read.await??;
@@ -117,9 +118,11 @@ pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError>
         return Ok(success(dry_run::predict(node, &caller, publish, deadline).await));
     }
     let started = std::time::Instant::now();
+    let key = GroupKey::clone(&publish.key);
     let published = config::publish_and_wait(node, publish, options.wait, deadline).await;
     app.metrics.record_publish(started.elapsed());
-    let (_, delivery) = published?;
+    let (_, delivery) =
+        published.inspect_err(|failure| app.record_failed_write(writer, &key, failure))?;
     let mut response = success(true);
     publish_options::add_delivery_headers(response.headers_mut(), delivery.as_ref());
     Ok(response)
@@ -127,7 +130,8 @@ pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError>
 
 fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOptions), ApiError> {
     let params = request.checked_params()?;
-    let key = request.authorized_key(&params)?;
+    let caller = publish_options::publisher(&request.client.caller, &params);
+    let key = caller.authorize(request.key(&params)?)?;
     request.required(&params, "content")?;
     let content = params.first("content").map_err(malformed)?.unwrap_or_default();
     params::content(&content)?;
@@ -144,7 +148,7 @@ fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOption
         InvalidOption::Value(reason) => ApiError::invalid(reason),
     })?;
     if options.is_dry_run || expected.is_some() {
-        authorize_comparison(&request.app.node, &request.client.caller, &key)?;
+        authorize_comparison(&request.app.node, &caller, &key)?;
     }
     let publish = PublishRequest {
         content_type,
@@ -188,13 +192,17 @@ pub(super) async fn remove(request: AdminRequest) -> Result<Response, ApiError> 
     };
     let node = &request.app.node;
     let deadline = request.app.deadline();
-    match tag {
-        None => config::remove(node, key, write_source, deadline).await?,
+    let removed = GroupKey::clone(&key);
+    let outcome = match tag {
+        None => config::remove(node, key, write_source, deadline).await,
         Some(tag) => {
-            config::stop_gray(node, key, config::gray_names_for(tag), write_source, deadline)
-                .await?
+            config::stop_gray(node, key, config::gray_names_for(tag), write_source, deadline).await
         }
     };
+    outcome.inspect_err(|failure| {
+        let writer = client_address::config_writer(&request.client, &request.parts.headers);
+        request.app.record_failed_write(writer, &removed, failure);
+    })?;
     Ok(success(true))
 }
 

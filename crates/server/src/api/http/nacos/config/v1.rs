@@ -253,7 +253,14 @@ pub(crate) async fn remove(
         line.remove(outcome.is_ok());
     }
     match outcome {
-        Err(failure) => failure_response(&app, &failure),
+        Err(failure) => {
+            app.record_failed_write(
+                client_address::config_writer(&client, &parts.headers),
+                &key,
+                &failure,
+            );
+            failure_response(&app, &failure)
+        }
         Ok(reply) => {
             if client_log::is_tracing() {
                 let self_ip = app.self_ip.as_ref();

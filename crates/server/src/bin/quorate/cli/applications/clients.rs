@@ -137,6 +137,12 @@ fn format_list(page: &ClientPage) -> String {
             Some(only) => only.cause(),
             None => match it.end {
                 Some(end) => format_end(end),
+                None if it.outdated_configs > 0 => {
+                    format!(
+                        "connected, with {}",
+                        pluralize(it.outdated_configs, "outdated configuration")
+                    )
+                }
                 None if it.is_connected => "connected".to_owned(),
                 None => format!("last seen {}", iso8601_seconds(it.last_seen_ms)),
             },
@@ -300,6 +306,9 @@ fn item_facts(it: &ClientItem) -> Vec<String> {
 
 fn item_row(client: &ClientRow, it: &ClientItem) -> Vec<String> {
     let detail = match (it.finding.as_deref(), &it.suggestion) {
+        (Some(ClientFinding::Denied { rejection: Some(rejection), .. }), _) => {
+            format!("rejected by {}", rejection.name())
+        }
         (Some(ClientFinding::Denied { action, resource, .. }), _) => {
             format!("needs {action} on {resource}")
         }

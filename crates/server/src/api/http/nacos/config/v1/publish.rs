@@ -44,6 +44,7 @@ pub(crate) async fn publish(
 ) -> Response {
     let start = Instant::now();
     let requester = client_address::app(&parts.headers).map(str::to_owned);
+    let writer = client_address::config_writer(&client, &parts.headers);
     // The body is dropped after parsing, but its reservation is held until the publish completes.
     let is_large = buffered.bytes.len() > body::LARGE_BYTES;
     let parsed = body::off_thread(is_large, move || {
@@ -84,7 +85,10 @@ pub(crate) async fn publish(
             publish_options::add_delivery_headers(response.headers_mut(), delivery.as_ref());
             response
         }
-        Err(failure) => failure_response(&app, &failure),
+        Err(failure) => {
+            app.record_failed_write(writer, &log.key, &failure);
+            failure_response(&app, &failure)
+        }
     }
 }
 
@@ -149,7 +153,7 @@ pub(super) fn read(
     let (content_type, metadata) =
         publish_options::read_metadata(&params, "config_tags").map_err(malformed)?;
     let content = into_exact_bytes(content);
-    let key = client.caller.authorize(key)?;
+    let key = publish_options::publisher(&client.caller, &params).authorize(key)?;
     let request = PublishRequest {
         content_type,
         metadata,

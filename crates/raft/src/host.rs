@@ -28,6 +28,7 @@ use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, StdError, http};
 
+use crate::blocking::spawn_blocking;
 pub(crate) use condvar::HostCondvar;
 pub use port_probe::PortState;
 pub use runtime::{HostRng, Runtime};
@@ -122,7 +123,7 @@ impl Host {
         &self,
         tracker: &TaskTracker,
         runtime: &tokio::runtime::Handle,
-        task: impl Future<Output = ()> + Send + 'static,
+        task: future::BoxFuture<'static, ()>,
     ) {
         match &self.0 {
             None => drop(tracker.spawn_on(task, runtime)),
@@ -164,7 +165,7 @@ impl Host {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
         match &self.0 {
-            None => tokio::task::spawn_blocking(work).await.map_err(io::Error::other),
+            None => spawn_blocking(work).await.map_err(io::Error::other),
             Some(_) => Ok(work()),
         }
     }

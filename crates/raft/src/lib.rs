@@ -12,6 +12,7 @@
 //! - `integrity`: the repair of a damaged log, and the detection of diverged replicas.
 //! - [`admin`]: backup, restore and consistency checks.
 //! - [`host`]: the interface to time, threads and I/O, which the simulation replaces.
+//! - [`blocking`]: starts work on the blocking pool.
 //! - [`types`], [`error`]: shared types and errors.
 //!
 //! A node consists of components that own their state. [`node::Node`] delegates to them, and
@@ -37,6 +38,7 @@
 //! 5. The background tasks, such as `Bootstrapper`, `Reconciler` and `Maintenance`.
 
 pub mod admin;
+pub mod blocking;
 pub mod encryption;
 pub mod ephemeral;
 pub mod error;

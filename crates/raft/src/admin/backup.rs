@@ -12,6 +12,7 @@ use quorate_core::store::Store;
 use quorate_core::store::snapshot::{self, SnapshotFileInfo};
 use tokio::sync::Mutex;
 
+use crate::blocking::spawn_blocking;
 use crate::host::Host;
 use crate::node::base_parts::NodeContext;
 use crate::snapshot::SnapshotDir;
@@ -111,7 +112,7 @@ impl BackupDir {
             create_subdir(&self.path)?;
             write(&self)
         };
-        tokio::task::spawn_blocking(work).await?
+        spawn_blocking(work).await?
     }
 
     fn write_retained(&self) -> io::Result<Backup> {
@@ -163,7 +164,7 @@ impl BackupDir {
         }
         let length = length.min(MAX_CHUNK_BYTES);
         let read = move || read_range(&slow_delete::open(&path)?, offset, length);
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = spawn_blocking(read).await;
         match read.map_err(io::Error::other)? {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Err(BackupError::NotFound(name.to_owned()))

@@ -25,6 +25,7 @@ use quorate_core::store::snapshot::{self, SnapshotFileError};
 use quorate_core::store::{State, Store};
 use quorate_core::time::Timestamp;
 
+use crate::blocking::spawn_blocking;
 use crate::host::Host;
 use crate::log::{LogOptions, LogStore};
 use crate::membership::format;
@@ -325,7 +326,7 @@ async fn build(
     log.save_vote(&vote).await.map_err(io_error("write the vote"))?;
     log.purge(last).await.map_err(io_error("initialize the Raft log"))?;
     drop(log);
-    tokio::task::spawn_blocking(move || handle.shutdown())
+    spawn_blocking(move || handle.shutdown())
         .await
         .map_err(|error| io_error("close the Raft log")(io::Error::other(error)))?;
     // Make all other directory entries durable before writing the identity, because a node can

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::backup::{Backup, MAX_BACKUPS, MAX_CHUNK_BYTES, nothing_applied};
+use crate::blocking::spawn_blocking;
 
 /// Time without a request after which a backup is dropped, which releases its state.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -52,7 +53,7 @@ impl StreamedBackups {
             return Err(nothing_applied());
         };
         let measured = source.clone();
-        let size_bytes = tokio::task::spawn_blocking(|| measured.encode(io::sink())).await??;
+        let size_bytes = spawn_blocking(|| measured.encode(io::sink())).await??;
         // Each download has its own position, so two backups of one state need different names.
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let name = format!("{term:020}-{index:020}-{number}");

@@ -31,6 +31,7 @@ use super::state_machine::{Checkpoints, Raft, Replica, StateMachine, TermStarts}
 use super::supervisor::Supervisor;
 use super::tasks::NodeTasks;
 use super::timing::Timing;
+use crate::blocking::spawn_blocking;
 use crate::host::Host;
 use crate::integrity::fence::Fence;
 use crate::integrity::log_repair::restore_vote;
@@ -101,7 +102,7 @@ impl Node {
         registry: &mut Registry,
     ) -> Result<Self, StartError> {
         let open_settings = settings.clone();
-        let opened = tokio::task::spawn_blocking(move || open(&open_settings))
+        let opened = spawn_blocking(move || open(&open_settings))
             .await
             .map_err(|error| io_error("open the data directory")(io::Error::other(error)))??;
         let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -73,7 +73,6 @@ impl Supervisor {
         S: Clone + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
     {
-        // Tokio's task code is compiled once for each type of future, so give them all one type.
         let start = Box::new(move || run(state.clone()).boxed());
         self.spawn_cancelable(restart_after_panics(name.to_owned(), self.alarms.clone(), start));
     }
@@ -86,7 +85,8 @@ impl Supervisor {
 
     /// Like [`Self::spawn_cancelable`], for work that ends by itself after [`Self::stop`].
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.host.spawn(&self.tracker, &self.runtime, task);
+        // Tokio's task code is compiled once for each type of future, so give them all one type.
+        self.host.spawn(&self.tracker, &self.runtime, task.boxed());
     }
 
     /// Returns the token that [`Self::stop`] cancels.

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use prometheus_client::registry::Registry;
 use quorate_core::capacity::CapacityPool;
 use quorate_core::key::GroupKey;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
 use quorate_raft::node::connection_limit::ConnectionLimiter;
 use tokio::time::Instant;
@@ -354,7 +355,7 @@ impl App {
         let cancel_guard = CancelGuard::default();
         let app = self.clone();
         let cancellation = cancel_guard.cancellation();
-        let scanned = tokio::task::spawn_blocking(request_tenant::in_thread(move || {
+        let scanned = spawn_blocking(request_tenant::in_thread(move || {
             let _turn = permit;
             scan(&app, &cancellation)
         }));

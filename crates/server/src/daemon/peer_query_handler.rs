@@ -8,6 +8,7 @@ use quorate_core::content::Md5;
 use quorate_core::key::GroupKey;
 use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
 use quorate_raft::node::status::Role;
 use quorate_raft::peer::query::{PeerQueryHandler, QueryFuture};
@@ -79,7 +80,7 @@ async fn sample_listeners(
     scope: SampleScope,
 ) -> Result<serde_json::Result<Vec<u8>>, QueryFailure> {
     let sample = move || ROLLOUT_LISTENERS.encode(&local_listeners(&node, &scope));
-    Ok(tokio::task::spawn_blocking(sample).await?)
+    Ok(spawn_blocking(sample).await?)
 }
 
 async fn count_listeners_at(
@@ -126,7 +127,7 @@ async fn report_clients(
         return Ok(app.scan_blocking(&app.searches, move |_, _| report()).await?);
     }
     // Gates and timelines must not wait behind the scans of users.
-    Ok(tokio::task::spawn_blocking(report).await?)
+    Ok(spawn_blocking(report).await?)
 }
 
 async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, QueryFailure> {
@@ -246,7 +247,7 @@ async fn reader_scope(
         let addresses = with_sources(&server, |sources| instance_addresses(sources, &service));
         ReaderScope::Service(service, addresses)
     };
-    Ok(Some(tokio::task::spawn_blocking(find).await?))
+    Ok(Some(spawn_blocking(find).await?))
 }
 
 async fn report_usage(server: &Server, query: UsageQuery) -> Result<Vec<u8>, QueryFailure> {
@@ -301,7 +302,7 @@ async fn report_timeline(server: Server, query: TimelineQuery) -> Result<Vec<u8>
             SERVICE_ACTIVITY.encode(&found)
         }
     };
-    Ok(tokio::task::spawn_blocking(report).await??)
+    Ok(spawn_blocking(report).await??)
 }
 
 /// Parses pairs of a config key and an MD5.

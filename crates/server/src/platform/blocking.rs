@@ -2,8 +2,9 @@
 
 use std::io;
 
+use quorate_raft::blocking::spawn_blocking;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 
 /// Size above which parsing, hashing or rendering takes long enough (0.5 ms or more) to move off the
 /// request threads.

@@ -9,6 +9,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use quorate_core::capacity::CapacityPool;
+use quorate_raft::blocking::spawn_blocking_on;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
@@ -122,7 +123,7 @@ impl WorkSlot {
         let caller = Handle::current();
         let work = request_tenant::in_thread(work);
         let pool = self.pool.map_or(&caller, Runtime::handle).clone();
-        let job = pool.spawn_blocking(move || {
+        let job = spawn_blocking_on(&pool, move || {
             let _slot = self;
             let _context = caller.enter();
             work()

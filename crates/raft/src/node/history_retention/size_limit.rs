@@ -10,6 +10,7 @@ use quorate_core::store::{HistoryEntry, HistoryMeasure, State};
 use tokio::time::Instant;
 
 use super::{HistoryTrimmer, TRIM_BATCH};
+use crate::blocking::spawn_blocking;
 use crate::node::alarms::{Alarm, AlarmKind};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -122,7 +123,7 @@ impl HistoryTrimmer {
             return None;
         }
         let state = store.snapshot();
-        let plan = tokio::task::spawn_blocking(move || plan_eviction(&state, measure, limit));
+        let plan = spawn_blocking(move || plan_eviction(&state, measure, limit));
         let (ids, alarm) = plan.await.ok()??;
         for batch in ids.chunks(EVICTION_BATCH) {
             if self.remove(Command::EvictHistory(batch.to_vec())).await.is_none() {

@@ -14,6 +14,7 @@ use quorate_core::capacity::{
 };
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::watch::ChangedKeys;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
 
 use super::Server;
@@ -278,7 +279,7 @@ pub(super) async fn feed(server: Server, module: Module) {
             // No write is missed during this comparison: its key arrives through the feed
             // afterward.
             let server = server.clone();
-            let compared = tokio::task::spawn_blocking(move || {
+            let compared = spawn_blocking(move || {
                 server.patterns.compare(&server.app.node, &watched, &pattern);
             });
             if let Err(error) = compared.await {
@@ -383,8 +384,7 @@ async fn start_watch(
     let may_be_behind = module == Module::Config && node.watch_index().may_be_behind();
     // `matching_keys` scans a whole namespace, so run it on a blocking thread.
     let caller = connection.caller();
-    let compared =
-        tokio::task::spawn_blocking(move || pattern.matching_keys(&node, module, &caller)).await;
+    let compared = spawn_blocking(move || pattern.matching_keys(&node, module, &caller)).await;
     let matches =
         compared.map_err(|_| GrpcError::new(500, "internal error while matching the pattern"))?;
     let is_over_limit = matches.len() >= MAX_MATCHES;

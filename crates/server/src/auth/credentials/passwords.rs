@@ -10,6 +10,7 @@ use std::time::Duration;
 use aws_lc_rs::{hmac, rand};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
+use quorate_raft::blocking::spawn_blocking;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -195,7 +196,7 @@ async fn compute<T: Send + 'static>(
     permit: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, AuthUnavailable> {
-    let done = tokio::task::spawn_blocking(move || {
+    let done = spawn_blocking(move || {
         let _turn = permit;
         work()
     });

@@ -8,9 +8,9 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use parking_lot::Mutex;
+use quorate_raft::blocking::spawn_blocking;
 use rustls::pki_types::CertificateDer;
 use tokio::sync::{Notify, OnceCell};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::codec::text_encoding::{self, TextFileError};

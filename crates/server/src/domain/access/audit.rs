@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use quorate_core::command::Command;
 use quorate_core::store::{ChangeSummary, HistoryEntry, State};
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
@@ -87,7 +88,7 @@ pub(crate) async fn list(
     filter.enough = paging.map(AuditPaging::needed_records);
     let state = node.store().snapshot();
     let local_filter = filter.clone();
-    let replicated = tokio::task::spawn_blocking(move || {
+    let replicated = spawn_blocking(move || {
         let records = replicated::records(&state, &local_filter);
         let mut found = FoundRecords { records, ..FoundRecords::default() };
         add_history(&state, &local_filter, &mut found);
@@ -256,7 +257,7 @@ pub(crate) const CHECK_AUDIT: PeerMethod<(), NodeAuditCheck> =
 pub(crate) async fn check(node: &Node) -> ClusterAuditCheck {
     let PeerResponses { responses: nodes, silent_nodes } = CHECK_AUDIT.query_all(node, ()).await;
     let state = node.store().snapshot();
-    let changes = tokio::task::spawn_blocking(move || replicated::check(&state)).await;
+    let changes = spawn_blocking(move || replicated::check(&state)).await;
     let failed = |error: JoinError| ChainCheck { records: 0, fault: Some(error.to_string()) };
     let changes = changes.unwrap_or_else(failed);
     let is_whole = changes.fault.is_none() && nodes.iter().all(|it| it.checked.fault.is_none());
@@ -266,7 +267,7 @@ pub(crate) async fn check(node: &Node) -> ClusterAuditCheck {
 async fn verify_local_log(node: &Node, audit: &Arc<AuditLog>) -> bool {
     let node = node.clone();
     let audit = Arc::clone(audit);
-    let checked = tokio::task::spawn_blocking(move || check_local(&node, &audit)).await;
+    let checked = spawn_blocking(move || check_local(&node, &audit)).await;
     let cause = match checked {
         Ok(Ok(node_check)) => node_check.checked.fault,
         Ok(Err(error)) => Some(error.to_string()),

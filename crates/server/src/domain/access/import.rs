@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::model::kv::{KvOp, Table};
 use quorate_core::store::State;
+use quorate_raft::blocking::spawn_blocking;
 use serde::{Deserialize, Serialize};
 
 use super::name_rules::{ADMIN_ROLE, check_name};
@@ -124,8 +125,7 @@ pub(crate) async fn import(
     let unsupported = permissions.map(|it| &it.resource).filter(|it| !is_valid_resource(it));
     let unsupported: Vec<_> = unsupported.cloned().collect();
     let state = transaction.node.store().snapshot();
-    let matched =
-        tokio::task::spawn_blocking(move || regex_permissions::matched(&state, unsupported));
+    let matched = spawn_blocking(move || regex_permissions::matched(&state, unsupported));
     // The configs that match each regular expression only add detail to the report, so a failed
     // scan is not fatal.
     let matched = matched.await.unwrap_or_default();

@@ -38,8 +38,8 @@ use std::time::Duration;
 use quorate_core::ip;
 use quorate_core::key::GroupKey;
 use quorate_core::model::kv::{KvKey, SEPARATOR, Table};
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use self::process::{ClientProcess, ReportedChannel};

@@ -15,6 +15,7 @@ use quorate_core::model::gray::GrayReleases;
 use quorate_core::model::history::{HistoryPayload, HistoryRecord, Operation};
 use quorate_core::store::{HistoryEntry, State};
 use quorate_core::time::Revision;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::error::ProposeError;
 use quorate_raft::node::{MAX_COMMAND_BYTES, Node};
 use tokio::time::Instant;
@@ -210,7 +211,7 @@ async fn read_inverses(
     }
     check_size(&found, mode)?;
     let source = source.clone();
-    let read = tokio::task::spawn_blocking(move || inverses(&found, mode, &source));
+    let read = spawn_blocking(move || inverses(&found, mode, &source));
     let (items, parts) = read.await.unwrap_or(Err(OperationError::History))?;
     // History is trimmed entry by entry, so some entries of an atomic change may be gone. Fail in
     // that case, rather than roll back only part of the change.

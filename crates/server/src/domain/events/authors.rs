@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_core::store::HistoryEntry;
+use quorate_raft::blocking::spawn_blocking;
 use tokio::sync::OnceCell;
 
 use super::event::FeedEvent;
@@ -39,7 +40,7 @@ impl AuthorCache {
 }
 
 async fn read_author(entry: Arc<HistoryEntry>) -> Option<String> {
-    match tokio::task::spawn_blocking(move || entry.read()).await.ok()? {
+    match spawn_blocking(move || entry.read()).await.ok()? {
         Ok(record) => Some(record.source.user.clone()).filter(|user| !user.is_empty()),
         Err(error) => {
             // Existing log filters select this line by its released target.

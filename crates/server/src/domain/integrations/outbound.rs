@@ -9,6 +9,7 @@ use bytes::Bytes;
 use hyper::header::RETRY_AFTER;
 use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::resolver::SERVERS;
 use quorate_raft::types::Member;
 use rustls::ClientConfig;
@@ -104,7 +105,7 @@ impl OutboundClients {
 }
 
 async fn load_tls() -> Result<ClientConfig, HttpError> {
-    let loaded = tokio::task::spawn_blocking(|| client_config(&[])).await;
+    let loaded = spawn_blocking(|| client_config(&[])).await;
     let loaded = loaded.map_err(|error| HttpError::Setup(error.to_string()))?;
     loaded.map_err(|error| HttpError::Setup(error.to_string()))
 }

@@ -14,8 +14,8 @@ mod services;
 
 use std::time::Duration;
 
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::report::{GapReason, ProblemCheck, ProblemReport};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::command::ChangeItem;
 use quorate_core::store::State;
+use quorate_raft::blocking::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::decision::StartDecision;
@@ -196,5 +197,5 @@ async fn added_keys(state: &State, items: Vec<ChangeItem>) -> usize {
         });
         added.sum()
     };
-    tokio::task::spawn_blocking(count).await.unwrap_or_default()
+    spawn_blocking(count).await.unwrap_or_default()
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream;
 use hyper::{Method, StatusCode};
+use quorate_raft::blocking::spawn_blocking;
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
 use tokio::sync::Notify;
@@ -78,8 +79,7 @@ impl S3Storage {
                 .map_err(|error| StorageFailure::Tls(error.to_string()))?;
             Ok::<_, StorageFailure>((client, credentials))
         };
-        let (client, credentials) =
-            tokio::task::spawn_blocking(read_files).await.map_err(io::Error::from)??;
+        let (client, credentials) = spawn_blocking(read_files).await.map_err(io::Error::from)??;
         let credentials = match (credentials, &options.web_identity) {
             (Some(credentials), _) => credentials,
             (None, Some(role)) => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_core::content::Md5;
 use quorate_core::file_io::read_range;
-use tokio::task::spawn_blocking;
+use quorate_raft::blocking::spawn_blocking;
 
 /// Maximum number of entries in a listing.
 pub(super) const MAX_LISTED_ENTRIES: usize = 200_000;

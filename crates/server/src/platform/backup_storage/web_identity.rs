@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use hyper::Method;
+use quorate_raft::blocking::spawn_blocking;
 use rusty_s3::Credentials;
 
 use super::error::StorageFailure;
@@ -21,7 +22,7 @@ pub(super) async fn assume_role(
     timeout: Duration,
 ) -> Result<Credentials, StorageFailure> {
     let WebIdentity { token_file, role_arn, sts_endpoint } = identity.clone();
-    let token = tokio::task::spawn_blocking(move || read_secret_file(&token_file)).await;
+    let token = spawn_blocking(move || read_secret_file(&token_file)).await;
     let token = token.map_err(io::Error::from)?.map_err(StorageFailure::TokenFile)?;
     let body = format!(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=quorate-backup\

@@ -5,6 +5,7 @@ use hyper::StatusCode;
 use hyper::body::Body as _;
 use hyper::header::HeaderValue;
 use quorate_core::naming::ServiceKey;
+use quorate_raft::blocking::spawn_blocking;
 use serde::Serialize;
 
 use super::{HasPermit, Response, attach_permit, error_page, failed, respond};
@@ -40,7 +41,7 @@ pub(crate) async fn with_content(
     if bytes <= LARGE_BYTES {
         return Ok(write());
     }
-    Ok(tokio::task::spawn_blocking(write).await.unwrap_or_else(|_| build_failed()))
+    Ok(spawn_blocking(write).await.unwrap_or_else(|_| build_failed()))
 }
 
 fn build_failed() -> Response {

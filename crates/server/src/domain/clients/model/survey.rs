@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorate_core::key::GroupKey;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
 use quorate_raft::types::NodeId;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::listing::{self, ListReports, ListScope};

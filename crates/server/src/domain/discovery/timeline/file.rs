@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
+use quorate_raft::blocking::spawn_blocking;
 use tokio::time::Instant;
 
 use super::history::{EventHistory, MAX_BYTES};

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use quorate_core::key::GroupKey;
 use quorate_core::naming::{ChangeCause, Instance, ServiceKey};
+use quorate_raft::blocking::spawn_blocking;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use super::QUERY_TIMEOUT;
 use super::event::{ServiceEvent, ServiceEventKind};

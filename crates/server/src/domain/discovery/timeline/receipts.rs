@@ -10,8 +10,8 @@ use quorate_core::key::GroupKey;
 use quorate_core::naming::change::JournalEntry;
 use quorate_core::naming::{ChangeCause, ChangeEffect, ServiceKey};
 use quorate_core::store::State;
+use quorate_raft::blocking::spawn_blocking;
 use quorate_raft::node::Node;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::event::{ServiceEvent, ServiceEventKind};

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::{Buf as _, Bytes};
 use quorate::api::native_types::cluster::BackupInfo;
 use quorate_core::store::snapshot::{self, SnapshotFileHeader};
+use quorate_raft::blocking::spawn_blocking;
 use tokio::sync::mpsc;
 
 use crate::client::ApiClient;
@@ -57,7 +58,7 @@ impl<'a> BackupDownload<'a> {
         let (sender, chunks) = mpsc::channel(1);
         let name = PathBuf::from("the backup");
         let source = ChunkReader { chunks, current: Bytes::new() };
-        let verifier = tokio::task::spawn_blocking(move || snapshot::verify_stream(source, &name));
+        let verifier = spawn_blocking(move || snapshot::verify_stream(source, &name));
         while let Some(chunk) = self.next_chunk().await? {
             stream.write(&chunk).with_context(|| cannot_write(out))?;
             if sender.send(chunk).await.is_err() {

@@ -9,6 +9,7 @@ mod keys;
 mod mistakes;
 mod notes;
 mod rollback;
+mod server_choice;
 mod spellings;
 mod stale_node;
 mod system_files;

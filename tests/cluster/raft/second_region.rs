@@ -38,7 +38,7 @@ async fn fail_over(node: &mut Node) -> String {
                 let line = line.replace("/var/lib/quorate", node.data_dir().to_str().unwrap());
                 let mut command = Command::new("sh");
                 clear_quorate_env(command.as_std_mut());
-                // Without the node's ports file, the CLI would otherwise try the default address.
+                // A command without --data-dir would otherwise try the default address.
                 command.env("QUORATE_SERVER", format!("http://{}", node.client().address()));
                 command.args(["-ec", &line]).env("PATH", &path).current_dir(home.path());
                 let output =

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use quorate::codec::shell;
@@ -93,14 +93,57 @@ impl<'a> ClientFlags<'a> {
     /// Loads the selected profile. The profile's credentials are dropped if a server other than the
     /// profile's is selected, or if the cluster secret is passed as a flag.
     pub(in crate::cli) fn with_profile(self) -> Result<Self> {
-        let mut profile =
-            profile::load_selected(self.connection.profile.as_deref(), self.environment)?;
-        let server = self.connection.server.clone().or_else(|| self.variable("QUORATE_SERVER"));
-        let is_other_server = server.is_some_and(|server| profile.get("server") != Some(&server));
-        if is_other_server || self.connection.cluster_secret_file.is_some() {
+        let given = &self.connection;
+        let mut profile = profile::load_selected(given.profile.as_deref(), self.environment)?;
+        let is_other_server = match self.server_override() {
+            Some(server) => {
+                self.check_named_profile(&profile, &server)?;
+                profile.get("server") != Some(&server)
+            }
+            // The flag --data-dir also takes precedence over an inherited profile's server.
+            None if given.node_data_dir.is_some() && given.profile.is_none() => {
+                profile.remove("server").is_some()
+            }
+            None => false,
+        };
+        if is_other_server || given.cluster_secret_file.is_some() {
             profile::drop_credentials(&mut profile);
         }
         Ok(Self { profile, ..self })
+    }
+
+    /// Fails if `--profile` and `QUORATE_SERVER` name different clusters. The profile cannot simply
+    /// win, because the other variables, such as `QUORATE_TOKEN`, would be sent to its cluster.
+    fn check_named_profile(&self, profile: &Profile, server: &str) -> Result<()> {
+        let urls =
+            |text: &str| ServerEndpoints::parse(text).map(|it| it.urls()).unwrap_or_default();
+        let shown = |text: &str| without_credentials(text.to_owned()).unwrap_or_default();
+        if self.connection.server.is_none()
+            && let Some(name) = &self.connection.profile
+            && let Some(own) = profile.get("server").or(profile.get("data_dir"))
+            && !own.is_empty()
+            && !urls(own).iter().any(|url| urls(server).contains(url))
+        {
+            bail!(
+                "profile {name:?} selects {}, but QUORATE_SERVER is {}: unset the variable, or pass \
+                 --server",
+                shown(own),
+                shown(server)
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns `--server` or `QUORATE_SERVER`, which take precedence over the profile's server.
+    fn server_override(&self) -> Option<String> {
+        self.connection.server.clone().or_else(|| self.cluster_variable("QUORATE_SERVER"))
+    }
+
+    /// Returns a variable that selects a cluster, unless `--data-dir` selects a node instead.
+    fn cluster_variable(&self, name: &str) -> Option<String> {
+        let given = &self.connection;
+        let is_overridden = given.node_data_dir.is_some() && given.server.is_none();
+        (self.environment)(name).filter(|value| !value.is_empty() && !is_overridden)
     }
 
     /// Returns the flags, each after a space, with which a printed command reaches the same cluster as
@@ -108,9 +151,8 @@ impl<'a> ClientFlags<'a> {
     /// this command only. They name credential files, but never a credential.
     pub(in crate::cli) fn to_shell_words(&self) -> String {
         let given = &self.connection;
-        let variable = |name| (self.environment)(name).filter(|value| !value.is_empty());
-        let server = given.server.clone().or_else(|| variable("QUORATE_SERVER"));
-        let profile = given.profile.clone().or_else(|| variable("QUORATE_PROFILE"));
+        let server = self.server_override();
+        let profile = given.profile.clone().or_else(|| self.cluster_variable("QUORATE_PROFILE"));
         let flags = [
             ("--server", &server.and_then(without_credentials)),
             ("--username", &given.username),
@@ -133,19 +175,21 @@ impl<'a> ClientFlags<'a> {
     }
 
     /// Returns the connection options. The default server is the node in the data directory.
-    /// `server` stays empty if `--data-dir` does not exist, so that a typo never selects another node.
+    /// `server` stays empty if `--data-dir` has no node, so that the flag never selects another one.
     pub(in crate::cli) fn connect_options(&self) -> ConnectOptions {
         let mut options = self.explicit_connect_options();
-        let is_named = self.connection.node_data_dir.is_some();
-        if options.server.is_empty() && (!is_named || options.data_dir.exists()) {
+        if options.server.is_empty() {
+            let is_named = self.connection.node_data_dir.is_some();
             // The default data directory may belong to a node that stopped long ago, so use its
             // address only if it accepts a connection.
             let is_usable = |address: &SocketAddr| {
                 is_named || TcpStream::connect_timeout(address, LOCAL_CONNECT_TIMEOUT).is_ok()
             };
-            let node = local_node(&options.data_dir).filter(is_usable);
-            options.server =
-                node.map_or_else(|| DEFAULT_SERVER.to_owned(), |it| format!("http://{it}"));
+            options.server = match local_node(&options.data_dir).filter(is_usable) {
+                Some(address) => format!("http://{address}"),
+                None if is_named => String::new(),
+                None => DEFAULT_SERVER.to_owned(),
+            };
         }
         options
     }
@@ -160,8 +204,9 @@ impl<'a> ClientFlags<'a> {
         let secret_file = either(flags.cluster_secret_file, "QUORATE_CLUSTER_SECRET_FILE");
         let allows_saved_login = flags.node_data_dir.is_none() && secret_file.is_none();
         let data_dir = either(flags.node_data_dir, "QUORATE_DATA_DIR");
+        let server = self.server_override().or_else(|| self.profile.get("server").cloned());
         ConnectOptions {
-            server: either(flags.server, "QUORATE_SERVER").unwrap_or_default(),
+            server: server.unwrap_or_default(),
             ca_file: either(flags.ca_file, "QUORATE_CA_FILE").map(Into::into),
             certificate_file: either(flags.certificate_file, "QUORATE_CERTIFICATE_FILE")
                 .map(Into::into),
@@ -189,4 +234,21 @@ fn without_credentials(server: String) -> Option<String> {
 /// Returns the HTTP address of the node that last used `data_dir`.
 pub(in crate::cli) fn local_node(data_dir: &Path) -> Option<SocketAddr> {
     node_address(data_dir).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn data_dir_without_node_selects_no_server() {
+        let directory = tempfile::tempdir().unwrap();
+        let words = ["quorate", "--data-dir", directory.path().to_str().unwrap()];
+        let matches = ConnectionArgs::augment_args(Command::new("quorate")).get_matches_from(words);
+        let connection = ConnectionArgs::from_arg_matches(&matches).unwrap();
+        let environment = |name: &str| (name == "QUORATE_SERVER").then(|| "other".to_owned());
+        assert_eq!(ClientFlags::new(connection, false, &environment).connect_options().server, "");
+    }
 }

@@ -1,0 +1,56 @@
+//! `--profile` and `--data-dir` never lose to a server that the command inherits.
+
+use super::Cli;
+use crate::harness::{Cluster, Options, quorate_with};
+
+#[tokio::test]
+async fn flag_never_loses_to_inherited_server() {
+    let prod = Cluster::start_standalone(&Options::default()).await;
+    let staging = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&prod);
+    let other = Cli::new(&staging);
+    cli.publish("a", "prod").await;
+    other.publish("a", "staging").await;
+    let prod_url = cli.server.as_str();
+    let staging_url = other.server.as_str();
+    let data_dir = staging.nodes()[0].data_dir().display().to_string();
+    let profiles = format!(
+        "[default]\nserver = '{prod_url}'\n[staging]\nserver = '{staging_url}'\n\
+         [local]\ndata_dir = '{data_dir}'\n[plain]\nnamespace = 'public'\n\
+         [list]\nserver = '{prod_url}/,{staging_url}'\n"
+    );
+    cli.save("quorate/profiles.toml", &profiles);
+    let home = cli.home.path().to_str().unwrap();
+    let run = async |line: &str, variables: &[(&str, &str)]| {
+        let mut all = vec![("XDG_CONFIG_HOME", home)];
+        all.extend(variables.iter().copied());
+        quorate_with(&line.split(' ').collect::<Vec<_>>(), &all, "").await
+    };
+
+    let server = ("QUORATE_SERVER", prod_url);
+    for (profile, target) in [("staging", staging_url), ("local", data_dir.as_str())] {
+        let output = run(&format!("config delete a --profile {profile}"), &[server]).await;
+        Cli::check(&output, 2, &format!("selects {target}, but QUORATE_SERVER is {prod_url}"));
+    }
+    for (flags, variables, expected) in [
+        (format!("--data-dir {data_dir}"), vec![server], "staging"),
+        (format!("--data-dir {data_dir}"), vec![], "staging"),
+        (format!("--data-dir {data_dir} --profile default"), vec![], "prod"),
+        (format!("--data-dir {data_dir} --server {prod_url}"), vec![], "prod"),
+        (format!("--profile staging --server {staging_url}"), vec![server], "staging"),
+        ("--profile plain".to_owned(), vec![server], "prod"),
+        ("--profile list".to_owned(), vec![server], "prod"),
+        ("-n public".to_owned(), vec![server, ("QUORATE_PROFILE", "staging")], "prod"),
+    ] {
+        let output = run(&format!("config get a {flags}"), &variables).await;
+        assert_eq!(output.expect_success(), expected, "{flags} {variables:?}");
+    }
+
+    // The printed undo must not name the inherited cluster.
+    let delete = format!("config delete a --data-dir {data_dir}");
+    let output = run(&delete, &[server, ("QUORATE_PROFILE", "list")]).await;
+    let printed = output.stderr + &output.stdout;
+    assert!(printed.contains("--data-dir"), "{printed}");
+    assert!(!printed.contains("--server") && !printed.contains("--profile"), "{printed}");
+    assert_eq!(cli.ok("config get a").await, "prod");
+}

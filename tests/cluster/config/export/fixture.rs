@@ -16,13 +16,20 @@ pub(super) struct ExportSite {
     home: TempDir,
     /// The `PATH` of the commands.
     pub(super) programs: String,
+    /// Their `QUORATE_NAMESPACE`. An empty one counts as unset.
+    pub(super) namespace: &'static str,
 }
 
 impl ExportSite {
     pub(super) async fn start() -> Self {
         let cluster = Cluster::start_standalone(&Options::default().long_write_deadline()).await;
         cluster.wait_for_feature_level().await;
-        Self { cluster, home: tempfile::tempdir().unwrap(), programs: "/nonexistent".to_owned() }
+        Self {
+            cluster,
+            home: tempfile::tempdir().unwrap(),
+            programs: "/nonexistent".to_owned(),
+            namespace: "",
+        }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -61,7 +68,11 @@ impl ExportSite {
         let words: Vec<_> = line.split(' ').map(|it| it.replace('~', home)).collect();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let server = format!("http://{}", self.cluster.client(0).address());
-        let variables = [("QUORATE_SERVER", server.as_str()), ("PATH", self.programs.as_str())];
+        let variables = [
+            ("QUORATE_SERVER", server.as_str()),
+            ("PATH", self.programs.as_str()),
+            ("QUORATE_NAMESPACE", self.namespace),
+        ];
         quorate_with(&words, &variables, input).await
     }
 

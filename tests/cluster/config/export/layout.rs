@@ -114,3 +114,31 @@ async fn part_of_tree_does_not_go_to_default_name() {
     site.fails(file).await;
     site.ok("apply -f ~/tree/public/DEFAULT_GROUP/a.yaml").await;
 }
+
+#[tokio::test]
+async fn part_of_tree_does_not_go_to_inherited_namespace() {
+    let mut site = ExportSite::start().await;
+    site.write("tree/about.toml", "['staging/shop/a.yaml']\napp = 'shop'");
+    site.write("tree/staging/shop/a.yaml", "a: 1\n");
+    site.write("tree/keys.properties", "b=1\n");
+    site.write("loose/c.yaml", "c: 1\n");
+    let error = site.fails("config import ~/tree/staging/shop").await;
+    assert_names(&error, &["config import", "--namespace staging --group shop"], &[]);
+
+    site.namespace = "prod";
+    for command in ["apply -f", "config import"] {
+        for part in ["staging", "staging/shop -g shop"] {
+            let line = format!("{command} ~/tree/{part} --dry-run");
+            let error = site.fails(&line).await;
+            assert_names(&error, &["would go to prod", "--namespace staging"], &[]);
+            assert_names(&site.ok(&format!("{line} -n prod")).await, &["prod/shop/a.yaml"], &[]);
+        }
+        site.ok(&format!("{command} ~/loose --dry-run")).await;
+    }
+    site.fails("apply -f ~/tree/staging/shop/a.yaml -g shop").await;
+    site.ok("config import ~/tree/keys.properties").await;
+
+    site.namespace = "staging";
+    let output = site.ok("apply -f ~/tree/staging/shop -g shop").await;
+    assert_names(&output, &["staging/shop/a.yaml"], &[]);
+}

@@ -36,6 +36,8 @@ pub(super) struct CommandContext {
     pub(super) is_json: bool,
     /// The value of `--namespace`. Without it, names default to `public` and lists are unfiltered.
     pub(super) namespace: Option<String>,
+    /// Whether `namespace` comes from the environment or the profile instead of the flag.
+    pub(super) is_namespace_inherited: bool,
     /// The value of `--group` as it was given, which can be empty.
     pub(super) group_flag: Option<String>,
     /// The server's context path, if the environment or the profile sets it.
@@ -63,6 +65,7 @@ impl CommandContext {
             connection_words: flags.to_shell_words(),
             is_json: flags.is_json,
             namespace: None,
+            is_namespace_inherited: false,
             group_flag: None,
             context_path: flags.variable("QUORATE_CONTEXT_PATH"),
             note: None,

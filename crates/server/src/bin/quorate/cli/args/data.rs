@@ -17,9 +17,19 @@ pub(in crate::cli) struct NamespaceFlag {
 
 impl NamespaceFlag {
     /// Returns the namespace from the flag, the environment or the profile.
-    pub(in crate::cli) fn resolve(self, flags: &ClientFlags<'_>) -> Option<String> {
-        self.namespace.or_else(|| flags.variable("QUORATE_NAMESPACE")).filter(|id| !id.is_empty())
+    pub(in crate::cli) fn resolve(self, flags: &ClientFlags<'_>) -> SelectedNamespace {
+        let is_inherited = self.namespace.is_none();
+        let id = self.namespace.or_else(|| flags.variable("QUORATE_NAMESPACE"));
+        SelectedNamespace { id: id.filter(|id| !id.is_empty()), is_inherited }
     }
+}
+
+/// The namespace of a command, and its source.
+#[derive(Default)]
+pub(in crate::cli) struct SelectedNamespace {
+    pub(in crate::cli) id: Option<String>,
+    /// Whether the ID comes from the environment or the profile instead of the flag.
+    pub(in crate::cli) is_inherited: bool,
 }
 
 /// The global `--group` flag.

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use super::{CommandContext, namespace_check};
 use crate::cli::args::Nested;
 use crate::cli::args::connection::ClientFlags;
-use crate::cli::args::data::NoteFlag;
+use crate::cli::args::data::{NoteFlag, SelectedNamespace};
 use crate::terminal::exit_code::{CommandOutput, EXIT_FAILURE, run_command_with_code};
 
 /// The parsed arguments of a command that calls the server's API.
@@ -59,7 +59,7 @@ impl<S: Subcommand + ApiCommand> ApiCommand for Nested<S> {
 /// The values of `--namespace`, `--group` and `--reveal`, for the commands that have these flags.
 #[derive(Default)]
 pub(in crate::cli) struct CommandScope {
-    pub(in crate::cli) namespace: Option<String>,
+    pub(in crate::cli) namespace: SelectedNamespace,
     pub(in crate::cli) group: Option<String>,
     pub(in crate::cli) is_revealed: bool,
 }
@@ -100,7 +100,8 @@ fn open(
         );
     }
     Ok(CommandContext {
-        namespace: scope.namespace,
+        namespace: scope.namespace.id,
+        is_namespace_inherited: scope.namespace.is_inherited,
         group_flag: scope.group,
         is_revealed: scope.is_revealed,
         note: command.note().and_then(NoteFlag::text),

@@ -19,7 +19,7 @@ use super::unmanaged::TreeLevel;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::MAX_CHANGES;
-use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
+use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::terminal::output::pluralize;
 
 /// The procedure that `quorate apply` and `config import` share.
@@ -168,11 +168,14 @@ impl ConfigUpload {
         self.check_place(ctx, input)
     }
 
-    /// Rejects a part of a tree that an omitted flag would send to the default namespace or group.
+    /// Rejects a part of a tree that an omitted flag would send to another namespace or group.
     fn check_place(&self, ctx: &CommandContext, input: &TransferInput) -> Result<()> {
-        if !matches!(self.mode, ApplyMode::Apply { .. }) || input.configs.is_empty() {
-            return Ok(());
-        }
+        let command = match self.mode {
+            _ if input.configs.is_empty() => return Ok(()),
+            ApplyMode::Apply { .. } => "apply -f",
+            ApplyMode::Import { .. } if self.path.is_dir() => "config import",
+            ApplyMode::Import { .. } => return Ok(()),
+        };
         let absolute = std::path::absolute(&self.path)?;
         let place = match input.layout {
             Layout::Tree => None,
@@ -181,12 +184,13 @@ impl ConfigUpload {
             Layout::File => absolute.parent().and_then(|it| place_in_tree(it, 2)),
         };
         let Some(place) = place else { return Ok(()) };
+        let namespace_flag = ctx.namespace.as_deref().filter(|_| !ctx.is_namespace_inherited);
         let flags = [
-            ("--namespace", ctx.namespace.as_deref(), DEFAULT_NAMESPACE),
+            ("--namespace", namespace_flag, ctx.default_namespace()),
             ("--group", self.names.group.as_deref(), DEFAULT_GROUP),
         ];
         let path = self.path.to_string_lossy();
-        let mut words = vec![format!("apply -f {}", shell::quote(&path))];
+        let mut words = vec![format!("{command} {}", shell::quote(&path))];
         let mut omitted = Vec::new();
         for ((flag, given, default), part) in flags.into_iter().zip(&place) {
             words.push(shell::option(flag, given.unwrap_or(part)));

@@ -42,11 +42,12 @@ async fn first_run_over_existing_configs_needs_last_deployed_commit() {
     let workspace = Workspace::start().await;
     workspace.publish(APP, "a: 1\r\n").await;
     workspace.publish(DB, "pool: 1\n").await;
-    // Neither a dry run, an import nor a single file records anything.
+    // Neither a dry run, an import nor a file outside a tree records anything.
     let tree = workspace.check_out(FIRST);
     workspace.ok(&format!("apply -f {tree} --dry-run")).await;
     workspace.ok(&format!("config import {tree} --overwrite")).await;
-    workspace.ok(&format!("apply -f {tree}/{APP} -n prod -g G")).await;
+    workspace.write("app.yaml", "a: 1\n");
+    workspace.ok("apply -f ~/app.yaml -n prod -g G").await;
     let error = workspace.fails(&workspace.job(SECOND, "")).await;
     assert_contains(&error, "it has no apply record");
     assert_contains(&error, FIRST_RUN);
@@ -187,9 +188,32 @@ async fn exported_version_may_be_replaced_until_server_changes() {
     workspace.publish(DB, "a: 7\n").await;
     workspace.publish(DB, "a: 5\n").await;
     assert_contains(&workspace.fails("apply -f ~/tree").await, CONFLICT);
-    // A single file overwrites.
-    workspace.ok(&format!("apply -f ~/tree/{DB} -n prod -g G")).await;
-    workspace.assert_content(DB, Some("a: 6\n")).await;
+    let file = format!("apply -f ~/tree/{DB} -n prod -g G");
+    assert_contains(&workspace.fails(&file).await, CONFLICT);
+    workspace.ok("config export ~/tree -n prod --force").await;
+    workspace.write(&format!("tree/{DB}"), "a: 8\n");
+    workspace.ok(&file).await;
+    workspace.assert_content(DB, Some("a: 8\n")).await;
+}
+
+#[tokio::test]
+async fn single_file_of_tree_keeps_server_change() {
+    let workspace = start().await;
+    let apply = |files: &[(&str, &str)]| {
+        format!("apply -f {}/{APP} -n prod -g G", workspace.check_out(files))
+    };
+    workspace.ok(&apply(SECOND)).await;
+    // The file was recorded, so the tree can follow.
+    workspace.ok(&workspace.job(FIRST, "")).await;
+
+    workspace.publish(APP, "a: rotated\n").await;
+    assert_contains(&workspace.fails(&apply(THIRD)).await, CONFLICT);
+    workspace.ok(&format!("{} --force", apply(THIRD))).await;
+
+    workspace.publish(APP, "a: rotated\n").await;
+    workspace.write("app.yaml", "a: loose\n");
+    workspace.ok("apply -f ~/app.yaml -n prod -g G").await;
+    workspace.assert_content(APP, Some("a: loose\n")).await;
 }
 
 #[tokio::test]

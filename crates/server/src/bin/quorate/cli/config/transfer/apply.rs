@@ -100,7 +100,7 @@ impl ConfigUpload {
         let base = base.map(|folder| BaseTree::read(&folder, &self.groups, &input)).transpose()?;
         let uses_records = self.keeps_records(&input) && base.is_none();
         let notes = if uses_records {
-            ExportNotes::read(&self.path, self.prunes())?
+            ExportNotes::read(&self.directory(&input), self.prunes())?
         } else {
             ExportNotes::default()
         };

@@ -37,9 +37,9 @@ pub(in crate::cli) struct TransferFlags {
         tags and app of each file, and lists the configurations to leave alone as patterns in its \
         [unmanaged] section. The mappings and metadata that Dubbo publishes are never overwritten or \
         deleted.\n\n\
-        The cluster records what a directory's apply has written. The command fails instead of \
+        The cluster records what apply has written. The command fails instead of \
         overwriting, deleting or recreating a configuration that has changed on the server since then, \
-        or that has no record. A single file overwrites its configuration."
+        or that has no record. A single file outside a tree overwrites its configuration."
 )]
 pub(in crate::cli) struct ApplyArgs {
     /// Directory or file to apply

@@ -61,9 +61,28 @@ impl ConfigUpload {
         matches!(self.mode, ApplyMode::Apply { reports_drift: false, .. })
     }
 
-    /// Returns whether the cluster records the files. A single file is only another way to publish.
+    /// Returns whether the cluster records the files. A single file outside a tree is only another
+    /// way to publish.
     pub(super) fn keeps_records(&self, input: &TransferInput) -> bool {
-        matches!(self.mode, ApplyMode::Apply { .. }) && input.layout != Layout::File
+        matches!(self.mode, ApplyMode::Apply { .. })
+            && (input.layout != Layout::File || self.is_file_of_tree(input))
+    }
+
+    fn is_file_of_tree(&self, input: &TransferInput) -> bool {
+        let directory = self.directory(input);
+        // A fresh checkout may have neither an `about.toml` nor an export's notes.
+        let is_at_own_name =
+            |name: &ResourceName| directory.ends_with(Path::new(&name.namespace).join(&name.group));
+        input.configs.keys().any(is_at_own_name) || place_in_tree(&directory, 2).is_some()
+    }
+
+    /// Returns the absolute path of the input's directory, or of the one that has its single file.
+    pub(super) fn directory(&self, input: &TransferInput) -> PathBuf {
+        let mut path = std::path::absolute(&self.path).unwrap_or_else(|_| self.path.clone());
+        if input.layout == Layout::File {
+            path.pop();
+        }
+        path
     }
 
     /// Returns whether a file only creates its configuration, whose content then belongs to Dubbo.
@@ -176,12 +195,10 @@ impl ConfigUpload {
             ApplyMode::Import { .. } if self.path.is_dir() => "config import",
             ApplyMode::Import { .. } => return Ok(()),
         };
-        let absolute = std::path::absolute(&self.path)?;
         let place = match input.layout {
             Layout::Tree => None,
-            Layout::Export => place_in_tree(&absolute, 1),
-            Layout::Flat => place_in_tree(&absolute, 2),
-            Layout::File => absolute.parent().and_then(|it| place_in_tree(it, 2)),
+            Layout::Export => place_in_tree(&self.directory(input), 1),
+            Layout::Flat | Layout::File => place_in_tree(&self.directory(input), 2),
         };
         let Some(place) = place else { return Ok(()) };
         let namespace_flag = ctx.namespace.as_deref().filter(|_| !ctx.is_namespace_inherited);

@@ -1,6 +1,7 @@
 //! CLI commands for configurations, gray releases, services and namespaces.
 
 mod data_keys;
+mod failed_output;
 mod gray;
 mod guesses;
 mod health_checks;

@@ -30,11 +30,13 @@ pub(crate) fn run_command_with_code(
         .build()
         .context("cannot start the async runtime")
         .and_then(|runtime| runtime.block_on(command));
-    match result.map(Into::into) {
-        Ok(CommandOutput { text, is_success }) => {
-            output::print(&text);
-            if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
+    let is_success = result.and_then(|finished| {
+        let CommandOutput { text, is_success } = Into::<CommandOutput>::into(finished);
+        output::print_result(&text).map(|_| is_success)
+    });
+    match is_success {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             output::print_error(&format!("{error:#}"));
             ExitCode::from(error_code)

@@ -1,7 +1,8 @@
 //! Terminal output: tables, JSON and error messages.
 
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 
+use anyhow::{Context as _, Result};
 use serde::Serialize;
 use serde_json::{Value, json};
 use unicode_width::UnicodeWidthStr as _;
@@ -9,9 +10,21 @@ use unicode_width::UnicodeWidthStr as _;
 use super::screen;
 pub(crate) use super::screen::escape_control_chars;
 
+/// Prints progress or a preview. A write error must not interrupt the command, and recurs in
+/// [`print_result`].
 pub(crate) fn print(text: &str) {
-    // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
-    drop(screen::write(std::io::stdout().lock(), text));
+    drop(print_result(text));
+}
+
+/// Prints a command's result. Returns false if the reader has closed the pipe, as `| head` does, which
+/// is not a failure.
+pub(crate) fn print_result(text: &str) -> Result<bool> {
+    match screen::write(std::io::stdout().lock(), text) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        written => {
+            written.map(|()| true).context("the command ran, but its output could not be written")
+        }
+    }
 }
 
 /// Prints the result of a command that has written its data to a stream.

@@ -8,8 +8,7 @@ use quorate::codec::form::encoded;
 
 use super::{CommandContext, namespace_check};
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::print_error;
-use crate::terminal::screen;
+use crate::terminal::output::{print_error, print_result};
 
 /// Delay before a watch retries a failed request.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ impl CommandContext {
                     }
                 };
                 namespace_check::warn(self).await;
-                if screen::write(std::io::stdout(), &text).is_err() {
+                if !print_result(&text)? {
                     return Ok(String::new().into());
                 }
             }

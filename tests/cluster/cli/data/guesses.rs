@@ -81,3 +81,17 @@ async fn wrong_namespace_id_is_never_a_silent_success() {
         assert_eq!(stderr.contains("is a display name"), is_wrong, "{stderr}");
     }
 }
+
+#[tokio::test]
+async fn truncated_instance_list_says_so_with_json() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&cluster);
+    for port in [1, 2] {
+        cli.ok(&format!("service register orders 127.0.0.1:{port} --ephemeral")).await;
+    }
+    for (limit, is_truncated) in [(1, true), (2, false)] {
+        let output = cli.run(&format!("service instances --json --limit {limit}"), "").await;
+        assert!(output.success, "{output:?}");
+        assert_eq!(output.stderr.contains("truncated"), is_truncated, "{output:?}");
+    }
+}

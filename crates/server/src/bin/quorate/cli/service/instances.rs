@@ -15,7 +15,8 @@ use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, is_not_found};
 use crate::terminal::output::{
-    escape_control_chars, or_dash, plain_text, pluralize, row, table, truncation_note, yes_or_no,
+    escape_control_chars, or_dash, plain_text, pluralize, print_error, row, table, truncation_note,
+    yes_or_no,
 };
 
 const COLUMNS: [&str; 8] =
@@ -83,6 +84,9 @@ pub(super) async fn list(ctx: &CommandContext, limit: usize) -> Result<String> {
     };
     if rows.is_empty() {
         seen_namespaces::note_query(&path);
+    }
+    if is_truncated && ctx.is_json {
+        print_error(truncation_note(true).trim_end());
     }
     Ok(ctx.format_result(&rows, table(&lines) + truncation_note(is_truncated)))
 }

@@ -16,6 +16,7 @@ mod stale_node;
 mod system_files;
 mod tag_release;
 mod usage;
+mod wrong_namespace;
 
 use std::net::TcpListener;
 

@@ -44,7 +44,10 @@ async fn service_is_critical_only_while_callers_get_no_instance() {
     operator.ok("doctor -n prod").await;
     operator.ok("namespace create dev").await;
     operator.run("doctor -n DEV", "").await.expect_failure();
-    assert_contains(&operator.run("doctor -n dve", "").await.stderr, &["has not been created"]);
+    assert_contains(
+        &operator.run("doctor -n dve", "").await.expect_failure(),
+        &["has not been created"],
+    );
     operator.run_as("one", "doctor", "").await.expect_success();
     let server = format!("http://{}", operator.auth.cluster.client(0).address());
     let variables =

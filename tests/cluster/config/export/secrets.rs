@@ -111,6 +111,10 @@ async fn caller_without_read_permission_learns_nothing() {
     let home = tempfile::tempdir().unwrap();
     let export = ["config", "export", home.path().to_str().unwrap(), "--reveal"];
     run(admin, &export).await.expect_success();
+    assert_names(&run(&viewer, &export).await.expect_failure(), &["nothing to export"], &[]);
+    let grant = ["role", "grant", "viewer", "*:H:*", "r"];
+    run(admin, &grant).await.expect_success();
+    run(admin, &["config", "publish", "H/db.yaml"]).await.expect_success();
     let output = run(&viewer, &export).await;
     assert!(output.success, "{output:#?}");
     assert_names(&output.stderr, &["only masked"], &["kept"]);

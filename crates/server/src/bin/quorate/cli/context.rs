@@ -4,7 +4,7 @@
 //! - [`scoped_args`]: adds `--namespace`, `--group` and `--reveal` to such a command.
 //! - [`paging`], [`watch_loop`]: read paginated lists, and wait for changes.
 //! - [`batch_read`]: reads many configurations with few requests.
-//! - [`seen_namespaces`], [`namespace_check`]: warn about a namespace that does not exist.
+//! - [`seen_namespaces`], [`namespace_check`]: report a namespace that does not exist.
 
 pub(super) mod api_command;
 pub(super) mod batch_read;

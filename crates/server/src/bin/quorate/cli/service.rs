@@ -22,7 +22,7 @@ use super::applications::usage;
 use super::args::data::parameter;
 use super::context::api_command::ApiCommand;
 use super::context::paging::{ListRow as _, RowList};
-use super::context::{CommandContext, seen_namespaces};
+use super::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::client::ApiResponse;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{Received, parse_response};
@@ -113,6 +113,7 @@ async fn list(ctx: &CommandContext, args: ServiceListArgs) -> Result<String> {
 }
 
 async fn create(ctx: &CommandContext, name: &ResourceName) -> Result<String> {
+    namespace_check::reject_near_miss(ctx, &name.namespace).await?;
     // Nacos's default threshold of 0 would turn protection on.
     let form = format!("{}&protectThreshold=-1", name.v3_query("serviceName"));
     let result: Value = parse_response(&ctx.server.post_form(NACOS_SERVICE, form).await?)?;
@@ -171,6 +172,7 @@ async fn register(ctx: &CommandContext, args: RegisterArgs) -> Result<String> {
     let context_path = context_path.resolve(ctx);
     let (ip, port) = split_address(&address)
         .with_context(|| format!("invalid address {address:?}: expected IP:PORT or [IPV6]:PORT"))?;
+    namespace_check::reject_near_miss(ctx, &name.namespace).await?;
     let form = format!(
         "{}&ip={}&port={port}&clusterName={}&weight={weight}&ephemeral={ephemeral}&metadata={}",
         name.v3_query("serviceName"),

@@ -27,7 +27,7 @@ use crate::cli::args::connection::ClientFlags;
 use crate::cli::args::data::parameter;
 use crate::cli::context::api_command::{self, ApiCommand, CommandScope};
 use crate::cli::context::paging::RowList;
-use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::client::lenient_serde::{from_object, or_default};
 use crate::client::response::{Received, error_status};
 use crate::terminal::output::{
@@ -132,6 +132,7 @@ async fn versions(ctx: &CommandContext, query: &str) -> Result<Vec<Received<Agen
 async fn publish(ctx: &CommandContext, args: AgentPublishArgs) -> Result<String> {
     let card = Value::Object(read_json_object(&args.file, args.encoding.as_deref())?);
     let CardFile { name, version, registration_type, url } = from_object(&card);
+    namespace_check::reject_near_miss(ctx, namespace(ctx)).await?;
     if let Some(url) = url
         && let Ok(parsed) = AgentCard::parse(card.to_string().as_bytes())
         && url != parsed.url()

@@ -27,7 +27,7 @@ use self::from_backup::{EarlierVersion, LoadedPlan};
 use super::diff::masked_diff::{LocalSide, StoredSide};
 use super::omissions;
 use crate::cli::applications::reach::{stored_draft, text_draft};
-use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::submit::plan::{BuildingRoute, ChangePlan, PlannedBatch, republish};
@@ -126,9 +126,6 @@ impl RestoreRun<'_> {
             plan.report.omissions.extend(conflicts);
         }
         let report = &plan.report;
-        if report.changes.is_empty() {
-            ctx.namespace.iter().for_each(|id| seen_namespaces::note(id));
-        }
         if !ctx.is_json {
             args.show(ctx, plan).await?;
         }
@@ -177,6 +174,9 @@ impl ConfigRestoreArgs {
                 text: run.output(ctx, &[], String::new()),
                 is_success: false,
             });
+        }
+        if run.plan.report.changes.is_empty() && open.ids().is_empty() {
+            namespace_check::reject_unknown(ctx).await?;
         }
         let changes = pluralize(run.plan.report.changes.len(), "change");
         let asks = Question::is_asked(self.yes, self.dry_run);

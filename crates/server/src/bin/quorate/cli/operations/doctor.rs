@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Args;
 use quorate::codec::date;
 use serde::Deserialize;
 
 use crate::cli::args::connection::ClientFlags;
-use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
+use crate::cli::context::{CommandContext, namespace_check};
 use crate::client::response::Received;
 use crate::terminal::exit_code::{CommandOutput, run_command};
 use crate::terminal::output::{escape_control_chars, pluralize};
@@ -107,13 +107,7 @@ impl DoctorArgs {
         let namespace = self.namespace.filter(|id| !id.is_empty());
         let ctx = CommandContext { namespace, ..CommandContext::open(flags)? };
         // A mistyped namespace would look healthy.
-        if let Some(id) = &ctx.namespace
-            && let Some(advice) = namespace_check::suggestion(&ctx, id).await
-        {
-            bail!("namespace {id:?} not found. {advice}");
-        }
-        let note = async { ctx.namespace.iter().for_each(|id| seen_namespaces::note(id)) };
-        namespace_check::scope(&ctx, note).await;
+        namespace_check::reject_unknown(&ctx).await?;
         let path = format!("/quorate/v1/problems?{}", ctx.namespace_query());
         let report: Received<DoctorReport> = ctx.server.get_json(&path).await?;
         let text = ctx.format_result(&report, report.format(&ctx.connection_words));

@@ -11,7 +11,7 @@ use super::NACOS_PATH;
 use super::args::McpPublishArgs;
 use crate::cli::ai::registry::{format_request, namespace, read_json_object, requested_rollout};
 use crate::cli::args::data::parameter;
-use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::client::ApiResponse;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{escape_control_chars, print_error};
@@ -30,6 +30,7 @@ struct McpDraft {
 pub(super) async fn run(ctx: &CommandContext, args: McpPublishArgs) -> Result<String> {
     let namespace = namespace(ctx);
     let McpDraft { name, version, server, tools, resources, endpoint } = draft(&args, namespace)?;
+    namespace_check::reject_near_miss(ctx, namespace).await?;
     seen_namespaces::note(namespace);
     let form = [
         ("namespaceId", Some(namespace.to_owned())),

@@ -23,7 +23,7 @@ use super::file_names::can_be_file;
 use super::import_formats::{MAX_FILE_BYTES, has_extension};
 use crate::cli::args::data::parameter;
 use crate::cli::config::{omissions, secret_files};
-use crate::cli::context::{CommandContext, seen_namespaces};
+use crate::cli::context::{CommandContext, namespace_check, seen_namespaces};
 use crate::client::config_metadata::content_type_for;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
@@ -126,6 +126,10 @@ impl ExportArgs {
         let listed_names = listed.iter().map(|row| ResourceName::from(&row.name)).collect();
         let hidden = listed.iter().filter(|row| !row.is_readable()).count();
         if hidden > 0 {
+            ensure!(
+                hidden < listed.len(),
+                "nothing to export: you may see the selected configurations only masked"
+            );
             let hidden = pluralize(hidden, "configuration");
             print_error(&format!("warning: skipping {hidden} that you may see only masked"));
         }
@@ -203,6 +207,9 @@ impl ExportArgs {
         }
         let mut absent = tree.file_names(ctx.namespace.as_deref());
         absent.retain(|name| self.selects(ctx, name) && !selection.listed.contains(name));
+        if selection.listed.is_empty() && absent.is_empty() {
+            namespace_check::reject_unknown(ctx).await?;
+        }
         let TreeOutcome { removed, kept, recreated } = tree.finish(&absent, self.force).await?;
         note_files("recreated", &recreated, "that had been deleted only locally");
         note_files("kept", &kept, "without a configuration that you can see on the server");

@@ -146,6 +146,12 @@ async fn trimmed_version_comes_from_earlier_backup_of_own_cluster() {
     assert!(restore(flags).await.contains("made 2 changes"));
     assert_eq!(node.ok("config get G/busy").await, "good");
 
-    let output = restore(format!("--from {foreign} --prune --dry-run")).await;
-    assert!(output.contains("another cluster") && output.contains("--prune deletes"), "{output}");
+    let from_foreign = format!("config restore -n public --from {foreign} --prune");
+    let error = node.run(&from_foreign).await.expect_failure();
+    assert!(error.contains("another cluster"), "{error}");
+    node.run(&format!("{from_foreign} --cluster-id 0000000000000001")).await.expect_failure();
+    assert_eq!(node.ok("config get G/busy").await, "good");
+    let origin = error.split_whitespace().last().unwrap();
+    node.ok(&format!("{from_foreign} --cluster-id {origin}")).await;
+    assert_eq!(node.ok("config get G/foreign").await, "1");
 }

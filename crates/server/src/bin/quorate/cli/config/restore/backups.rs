@@ -1,6 +1,6 @@
 //! Chooses and reads the backups of `config restore --from`.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use quorate::api::native_types::backup::BackupRow;
 use quorate::api::native_types::cluster::HexId;
 use quorate::domain::config::restore::past_state::RestoreTarget;
@@ -79,19 +79,14 @@ impl BackupReader<'_> {
             .map_err(quorate_raft::admin::restore::RestoreError::from)?;
         let name = backup.name().to_owned();
         let origin = HexId(info.header.cluster_id);
-        print_error(&format!("reading {name}, which ends at revision {}", state.header().revision));
-        let pruning = if self.args.prune {
-            "; --prune deletes every configuration that it lacks"
-        } else {
-            ""
-        };
         let own = self.cluster;
-        if own != origin {
-            print_error(&format!(
-                "warning: the backup is from another cluster: {origin}, but the server is in cluster \
-                 {own}{pruning}"
-            ));
-        }
+        let named = self.args.named_cluster.0.as_deref();
+        ensure!(
+            own == origin || named.is_some_and(|id| id.eq_ignore_ascii_case(&origin.to_string())),
+            "{name} is from another cluster: {origin}, but the server is in cluster {own}. Nothing \
+             was changed. To use it, as after a disaster recovery, pass --cluster-id {origin}"
+        );
+        print_error(&format!("reading {name}, which ends at revision {}", state.header().revision));
         Ok(LoadedBackup { name, state, is_own: own == origin })
     }
 }

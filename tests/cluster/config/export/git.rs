@@ -131,3 +131,33 @@ async fn uncommitted_file_is_pruned_only_where_git_ignores_it() {
     site.write(".gitignore", "tree/\n");
     assert_names(&site.ok(prune).await, &["G/a.yaml"], &[]);
 }
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn prune_deletes_only_files_that_the_branch_has_had() {
+    let site = start().await;
+    let prune = "apply -f ~/tree --prune";
+    site.write(A, "a: 1\n");
+    site.write("generated/about.toml", "");
+    commit(&site);
+    git(&site, "checkout -b theirs");
+    site.write("tree/public/G/theirs.yaml", "b: 1\n");
+    commit(&site);
+    site.ok(prune).await;
+    git(&site, "checkout -");
+    for line in [prune, "apply -f ~/tree/public/G -n public -g G --prune"] {
+        assert_names(&site.fails(line).await, &["G/theirs.yaml", "never had its file"], &[]);
+    }
+
+    site.write("generated/public/G/a.yaml", "a: 1\n");
+    site.write("base/public/G/theirs.yaml", "b: 1\n");
+    git(&site, &format!("clone --depth 1 file://{} shallow", site.path("").display()));
+    for input in ["tree --force", "tree --base ~/base", "generated", "shallow/tree"] {
+        let output = site.ok(&format!("apply --prune --dry-run -f ~/{input}")).await;
+        assert_names(&output, &["- public/G/theirs.yaml"], &[]);
+    }
+
+    git(&site, "merge theirs");
+    git(&site, "revert --no-edit HEAD");
+    assert_names(&site.ok(prune).await, &["- public/G/theirs.yaml"], &[]);
+}

@@ -105,6 +105,21 @@ pub(crate) fn never_committed<'a>(
     Ok(unknown)
 }
 
+/// Returns the files that Git tracks below a [resolved](resolve) directory, relative to it. Returns
+/// none outside a work tree, and in a shallow clone, whose history lacks the deleted files.
+///
+/// # Errors
+/// The directory is in a work tree, and Git is missing or fails.
+pub(crate) fn tracked_with_history(directory: &Path) -> Result<Vec<String>> {
+    if !directory.ancestors().any(|it| it.join(".git").exists())
+        || git(directory, &["rev-parse", "--is-shallow-repository"], &[])?.starts_with(b"true")
+    {
+        return Ok(Vec::new());
+    }
+    let output = git(directory, &["ls-files", "-z"], &[])?;
+    Ok(String::from_utf8_lossy(&output).split_terminator('\0').map(str::to_owned).collect())
+}
+
 /// Returns the [resolved](resolve) paths that are in a work tree.
 pub(crate) fn in_work_tree<'a>(paths: impl Iterator<Item = &'a Path>) -> BTreeSet<&'a Path> {
     by_work_tree(paths).into_values().flatten().collect()

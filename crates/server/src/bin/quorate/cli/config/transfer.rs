@@ -18,6 +18,7 @@ mod export_refusal;
 mod export_replaced;
 mod export_tree;
 mod file_names;
+mod foreign_files;
 mod import_formats;
 pub(super) mod input;
 mod metadata_edit;

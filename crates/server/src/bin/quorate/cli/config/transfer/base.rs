@@ -78,6 +78,14 @@ pub(super) struct Conflict {
     pub(super) exists: bool,
     /// Whether it has a record, or a file in `--base`.
     pub(super) was_applied: bool,
+    /// Whether it equals its record, but was applied from a file that this Git branch has never had.
+    pub(super) is_foreign: bool,
+}
+
+impl Conflict {
+    pub(super) fn foreign(name: &ResourceName) -> Self {
+        Self { name: name.clone(), exists: true, was_applied: true, is_foreign: true }
+    }
 }
 
 /// Compares each configuration that a plan would write with the file that was last applied.
@@ -120,7 +128,12 @@ impl BaseCheck<'_> {
             None => self.is_exported(name, live),
         };
         let is_conflict = !is_from_rollout && !is_accounted_for && !is_intended();
-        is_conflict.then(|| Conflict { name: name.clone(), exists, was_applied: applied.is_some() })
+        is_conflict.then(|| Conflict {
+            name: name.clone(),
+            exists,
+            was_applied: applied.is_some(),
+            is_foreign: false,
+        })
     }
 
     /// Returns whether a file started as an export of exactly this version. The notes outlive an export

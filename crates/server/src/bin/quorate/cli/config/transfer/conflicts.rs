@@ -54,6 +54,15 @@ impl ConflictReport<'_> {
         if conflicts.is_empty() {
             return Ok(());
         }
+        if conflicts.iter().all(|it| it.is_foreign) {
+            bail!(
+                "--prune would delete {} from another commit or repository:\n  {}\n{}. Update your \
+                 checkout, or select your own groups with --group. To delete anyway, pass --force",
+                pluralize(conflicts.len(), "configuration"),
+                self.lines(conflicts).await.join("\n  "),
+                self.outcome()
+            );
+        }
         let (base, overwrite) = match self.base {
             Some(path) => (format!("--base {}", path.display()), "replace --base with --force"),
             None => ("the last apply".to_owned(), "pass --force"),
@@ -87,7 +96,7 @@ impl ConflictReport<'_> {
     }
 
     async fn describe(&self, conflict: &Conflict, reads_history: bool) -> String {
-        let Conflict { name, exists, was_applied } = conflict;
+        let Conflict { name, exists, was_applied, is_foreign } = conflict;
         if let (Some(id), AbortStage::NotRequested) = (self.open.creator_of(name), self.aborts) {
             let abort = self.ctx.command(&format!("rollout abort {id}"));
             return format!(
@@ -110,6 +119,7 @@ impl ConflictReport<'_> {
             Some(_) if entry.is_some_and(|it| it.rollout.is_some()) => {
                 ". If an interrupted job submitted that rollout, rerun that job first"
             }
+            None if *is_foreign => "; this Git branch has never had its file",
             None if !was_applied => "; it has no apply record",
             Some(_) | None => "",
         };

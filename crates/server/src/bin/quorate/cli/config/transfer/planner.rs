@@ -12,11 +12,12 @@ use quorate::domain::operation::registry_document::RegistryDocument;
 use quorate::domain::rollout::record::PlannedOperation;
 
 use super::apply_plan::ApplyPlan;
-use super::base::{AbortStage, BaseCheck, BaseTree};
+use super::base::{AbortStage, BaseCheck, BaseTree, Conflict};
 use super::content::content_for;
 use super::digests::digests_of;
 use super::export_notes::ExportNotes;
 use super::file_names::can_be_file;
+use super::foreign_files;
 use super::input::{InputConfig, Layout, TransferInput};
 use super::queries;
 use super::records::{self, AppliedFiles, AppliedRecords};
@@ -243,9 +244,12 @@ impl<'a> PlanDraft<'a> {
         let names = pruned.iter().filter(|_| base.is_some()).map(|it| it.0.clone());
         let mut stored = ctx.read_latest(&names.collect::<Vec<_>>()).await?;
         let protected: Vec<_> = rows.keys().filter(|it| input.unmanaged.contains(it)).collect();
+        let foreign = self.foreign(pruned.iter().map(|it| it.0).collect());
         for (name, row) in pruned {
             let live = stored.remove(name).unwrap_or_default();
-            self.plan.conflicts.extend(base.and_then(|base| base.conflict(name, &live, None)));
+            let conflict = base.and_then(|base| base.conflict(name, &live, None));
+            let conflict = conflict.or_else(|| foreign.get(name).map(Conflict::foreign));
+            self.plan.conflicts.extend(conflict);
             if let Some(pattern) = input.unmanaged.near_miss(name, &protected) {
                 self.plan.near_misses.push((name.clone(), pattern));
             }
@@ -260,6 +264,13 @@ impl<'a> PlanDraft<'a> {
         let gone = recorded.filter(|name| lacks_file(name) && !rows.contains_key(name));
         self.plan.record_updates.extend(gone.map(records::forgetting));
         Ok(())
+    }
+
+    /// Returns those of the pruned configurations whose record another checkout has written.
+    fn foreign(&self, mut pruned: Vec<&ResourceName>) -> BTreeSet<ResourceName> {
+        let records = self.records.filter(|_| !self.overwrites && self.upload.base.is_none());
+        pruned.retain(|name| records.is_some_and(|it| it.contains_key(*name)));
+        foreign_files::find(&self.upload.path, &self.input.layout, &pruned)
     }
 
     /// Returns the reason why `--prune` keeps a configuration, if there is one.

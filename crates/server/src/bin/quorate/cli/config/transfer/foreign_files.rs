@@ -1,0 +1,44 @@
+//! Finds the configurations that were applied from another repository or from a later commit.
+//!
+//! An apply record does not name its source, but Git knows whether this branch has deleted a file or
+//! has never had it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use super::file_names::{is_hidden, is_project_file};
+use super::input::Layout;
+use crate::client::config_metadata::METADATA_FILE;
+use crate::client::resource_name::ResourceName;
+use crate::terminal::work_tree;
+
+/// Returns those of the names whose file the current branch has never had in `directory`. Returns none
+/// if Git cannot tell: it is unusable, or it tracks no configuration there, as with generated files.
+pub(super) fn find(
+    directory: &Path,
+    layout: &Layout,
+    names: &[&ResourceName],
+) -> BTreeSet<ResourceName> {
+    let is_flat = *layout == Layout::Flat;
+    if names.is_empty() || !tracks_configs(directory, if is_flat { 1 } else { 3 }) {
+        return BTreeSet::new();
+    }
+    let file = |name: &ResourceName| if is_flat { name.name.clone() } else { name.to_string() };
+    let paths: Vec<PathBuf> =
+        names.iter().map(|name| work_tree::resolve(&directory.join(file(name)))).collect();
+    let unknown =
+        work_tree::never_committed(paths.iter().map(PathBuf::as_path)).unwrap_or_default();
+    let foreign = names.iter().zip(&paths).filter(|(_, path)| unknown.contains(path.as_path()));
+    foreign.map(|(name, _)| ResourceName::clone(name)).collect()
+}
+
+/// Returns whether Git tracks a configuration's file, which is `depth` levels below the directory.
+fn tracks_configs(directory: &Path, depth: usize) -> bool {
+    let tracked = work_tree::tracked_with_history(&work_tree::resolve(directory));
+    tracked.unwrap_or_default().iter().map(String::as_str).any(|path| {
+        path.split('/').count() == depth
+            && !path.split('/').any(is_hidden)
+            && !path.rsplit('/').next().is_some_and(is_project_file)
+            && path != METADATA_FILE
+    })
+}

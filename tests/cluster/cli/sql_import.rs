@@ -85,14 +85,9 @@ async fn copy_skips_binary_data_in_other_tables() {
 }
 
 #[tokio::test]
-async fn copy_warns_for_each_md5_mismatch_and_loads_the_row() {
+async fn copy_warns_for_each_harmless_md5_mismatch_and_loads_the_row() {
     let cluster = Cluster::start_standalone(&Options::default()).await;
-    let rows = [
-        ("lost", "??", "订单", "--default-character-set=utf8mb4"),
-        ("edited", "new", "old", "edited"),
-        ("endings", r"a\nb", "a\r\nb", "line endings"),
-        ("latin", "Ã©", "é", "Latin-1"),
-    ];
+    let rows = [("edited", "new", "old", "edited"), ("endings", r"a\nb", "a\r\nb", "line endings")];
     let mut table = format!("{HEADER}good\tG\t\tx\t{}\tNULL\n", Md5::compute(b"x"));
     for (name, content, original, _) in rows {
         table.push_str(&format!(
@@ -111,6 +106,62 @@ async fn copy_warns_for_each_md5_mismatch_and_loads_the_row() {
         );
     }
     assert_eq!(admin_ok(&cluster, &["config", "get", "G/edited"]).await, "new");
+}
+
+/// Runs `quorate migrate` with the words of `line` on a file that holds `dump`.
+async fn migrate(cluster: &Cluster, line: &str, dump: &str) -> CommandOutput {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), dump).unwrap();
+    let mut words = vec!["migrate"];
+    words.extend(line.split(' '));
+    words.extend(["--tables", file.path().to_str().unwrap()]);
+    admin_command(cluster, &words).await
+}
+
+#[tokio::test]
+async fn damaged_dump_is_rejected_unless_forced() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let md5 = Md5::compute("é".as_bytes());
+    for (name, dump, cause) in [
+        ("G/lost", format!("{HEADER}lost\tG\t\t??\t{md5}\tNULL\n"), "probably lost"),
+        ("G/latin", format!("{HEADER}latin\tG\t\tÃ©\t{md5}\tNULL\n"), "Latin-1"),
+        ("G/a", format!("-- MySQL dump\n{SEED}"), "truncated"),
+    ] {
+        for (step, code) in [("plan", 1), ("copy", 1), ("verify", 2)] {
+            let printed = migrate(&cluster, step, &dump).await;
+            let is_explained = printed.stderr.contains(cause) && printed.stderr.contains("--force");
+            assert!(printed.code == Some(code) && is_explained, "{step}: {printed:?}");
+        }
+        admin_command(&cluster, &["config", "get", name]).await.expect_failure();
+        for line in ["copy --force", "verify --force"] {
+            let printed = migrate(&cluster, line, &dump).await;
+            assert!(printed.success && printed.stderr.contains(cause), "{line}: {printed:?}");
+        }
+        admin_ok(&cluster, &["config", "get", name]).await;
+    }
+}
+
+#[tokio::test]
+async fn dump_is_accepted_if_its_imported_rows_are_intact() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let lost = Md5::compute("订单".as_bytes());
+    let intact = Md5::compute(b"a ?? b");
+    let columns = "(data_id, group_id, tenant_id, content, md5)";
+    let dump = format!(
+        "-- MySQL dump\n\
+         INSERT INTO `config_info` {columns} VALUES ('a', 'G', '', 'a ?? b', '{intact}');\n\
+         INSERT INTO `config_info` {columns} VALUES ('b', 'G', 'dev', '??', '{lost}');\n\
+         INSERT INTO `his_config_info` {columns} VALUES ('a', 'G', '', '??', '{lost}');\n\
+         -- Dump completed\n"
+    );
+    for (line, row) in
+        [("copy", "\"dev/G/b\""), ("copy --namespaces public --history 1", "his_config_info")]
+    {
+        let error = migrate(&cluster, line, &dump).await.expect_failure();
+        assert!(error.contains(row), "{line}: {error}");
+    }
+    migrate(&cluster, "copy --namespaces public", &dump).await.expect_success();
+    assert_eq!(admin_ok(&cluster, &["config", "get", "G/a"]).await, "a ?? b");
 }
 
 #[tokio::test]

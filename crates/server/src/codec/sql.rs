@@ -37,9 +37,7 @@ pub fn read(script: &[u8]) -> Result<Dump, SqlError> {
         Some(dialect) => session::execute(script, dialect)?,
         None => read_in_both_dialects(script)?,
     };
-    if let Some(footer) = missing_footer(script) {
-        dump.warnings.push(format!("the dump does not end with {footer:?} and may be truncated"));
-    }
+    dump.missing_footer = missing_footer(script);
     Ok(dump)
 }
 

@@ -62,7 +62,7 @@ pub(crate) enum MigrationStep {
     Copy,
     Follow(FollowOptions),
     Verify,
-    Finish { is_forced: bool },
+    Finish,
 }
 
 /// One step of a migration, and its options.
@@ -72,6 +72,8 @@ pub(crate) struct Migration {
     pub(crate) selection: MigrationScope,
     /// Overwrite items that differ in Quorate.
     pub(crate) replaces: bool,
+    /// Continue although the step's checks have found a problem.
+    pub(crate) is_forced: bool,
     pub(crate) step: MigrationStep,
 }
 
@@ -121,8 +123,8 @@ impl Migration {
                 let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
                 verify::verify(servers, admin, selection, &baseline, self.is_json).await
             }
-            MigrationStep::Finish { is_forced } => {
-                verify::finish(servers, admin, selection, is_forced, self.is_json).await
+            MigrationStep::Finish => {
+                verify::finish(servers, admin, selection, self.is_forced, self.is_json).await
             }
         }
     }
@@ -179,7 +181,7 @@ impl Migration {
         admin: &ApiClient,
         paths: &[PathBuf],
     ) -> Result<CommandOutput> {
-        let (tables, skipped) = sql_dump::all(paths)?;
+        let (tables, skipped) = sql_dump::all(paths, &self.selection, self.is_forced)?;
         let mut source = Inventory::from_tables(tables, &self.selection);
         let note = |table| format!("table {table}: has rows, which Quorate does not import");
         source.notes.extend(skipped.into_iter().map(note));
@@ -210,7 +212,7 @@ impl Migration {
                 Ok(Verification::from_plan(plan, source.unsupported_releases)
                     .output(self.is_json, false))
             }
-            MigrationStep::Follow(_) | MigrationStep::Finish { .. } => {
+            MigrationStep::Follow(_) | MigrationStep::Finish => {
                 bail!("this command needs a running Nacos cluster; pass --from instead of --tables")
             }
         }

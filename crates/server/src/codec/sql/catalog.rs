@@ -132,6 +132,6 @@ impl Catalog {
                 tables.insert(id.kind, table.finish()?);
             }
         }
-        Ok(Dump { tables, skipped: self.skipped, warnings })
+        Ok(Dump { tables, skipped: self.skipped, warnings, missing_footer: None })
     }
 }

@@ -143,6 +143,8 @@ pub struct Dump {
     /// The other tables to which the file adds rows.
     pub skipped: BTreeSet<String>,
     pub warnings: Vec<String>,
+    /// The closing comment of the dump tool, if the file has that tool's header but is truncated.
+    pub missing_footer: Option<&'static str>,
 }
 
 /// The final state of one table.

@@ -240,10 +240,9 @@ fn only_the_nacos_database_is_imported() {
 
 #[test]
 fn dump_without_footer_is_reported() {
-    let warnings =
-        |end: &str| read(format!("-- MySQL dump\n{MYSQL}{end}").as_bytes()).unwrap().warnings;
-    assert!(warnings("")[0].contains("may be truncated"));
-    assert!(warnings("-- Dump completed on 2026-01-01\n").is_empty());
+    let dump = |end: &str| read(format!("-- MySQL dump\n{MYSQL}{end}").as_bytes()).unwrap();
+    assert_eq!(dump("").missing_footer, Some("-- Dump completed"));
+    assert_eq!(dump("-- Dump completed on 2026-01-01\n").missing_footer, None);
 }
 
 #[test]

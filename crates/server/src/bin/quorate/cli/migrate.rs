@@ -30,11 +30,13 @@ impl MigrateCommand {
             Self::Copy(args) => copy(MigrationStep::Copy, args, flags).await,
             Self::Follow(args) => follow(args, flags).await,
             Self::Verify(source) => {
-                let migration = source.common.migration(MigrationStep::Verify, flags);
+                let mut migration = source.common.migration(MigrationStep::Verify, flags);
+                migration.is_forced = source.force;
                 source.common.migrate(&migration, &source.tables, flags).await
             }
             Self::Finish { source, force } => {
-                let migration = source.migration(MigrationStep::Finish { is_forced: force }, flags);
+                let mut migration = source.migration(MigrationStep::Finish, flags);
+                migration.is_forced = force;
                 source.migrate(&migration, &[], flags).await
             }
         }
@@ -50,6 +52,7 @@ async fn copy(
     let mut migration = source.common.migration(step, flags);
     migration.selection.versions = history.unwrap_or_default();
     migration.replaces = replace;
+    migration.is_forced = source.force;
     source.common.migrate(&migration, &source.tables, flags).await
 }
 
@@ -68,7 +71,7 @@ impl MigrationFlags {
     /// Returns a migration of the selected namespaces that copies no history and replaces nothing.
     fn migration(&self, step: MigrationStep, flags: &ClientFlags<'_>) -> Migration {
         let selection = MigrationScope { namespaces: self.namespaces.clone(), versions: 0 };
-        Migration { is_json: flags.is_json, selection, replaces: false, step }
+        Migration { is_json: flags.is_json, selection, replaces: false, is_forced: false, step }
     }
 
     /// Runs `migration` with the cluster of `--from` as its source, or else the dump in `tables`.

@@ -14,6 +14,7 @@ use merge::Merged;
 use quorate::codec::sql;
 use quorate::codec::sql::schema::{Dump, NacosTable, SqlRow, TableData};
 
+use super::inventory::MigrationScope;
 use super::nacos_client::ColumnValues;
 use crate::terminal::output::print_error;
 
@@ -34,14 +35,27 @@ struct Input {
 /// that have rows. Prints warnings to stderr.
 ///
 /// # Errors
-/// A file cannot be read exactly, two rows conflict, or there are no Nacos tables.
-pub(super) fn all(paths: &[PathBuf]) -> Result<(Tables, BTreeSet<String>)> {
+/// A file cannot be read exactly, two rows conflict, or there are no Nacos tables. Unless
+/// `is_forced`, a truncated file and a damaged row in `selection` are errors too.
+pub(super) fn all(
+    paths: &[PathBuf],
+    selection: &MigrationScope,
+    is_forced: bool,
+) -> Result<(Tables, BTreeSet<String>)> {
     let inputs = list_inputs(paths)?;
     let mut merged = Merged::default();
     for input in &inputs {
         add_file(&mut merged, input).with_context(|| cannot_import(&input.path))?;
     }
-    for warning in &merged.warnings {
+    merged.check_digests(selection);
+    if !is_forced && !merged.damage.is_empty() {
+        bail!(
+            "the dump is damaged:\n  {}\nDump the database again, with \
+             --default-character-set=utf8mb4 for MySQL, or pass --force to use the dump as it is",
+            merged.damage.join("\n  ")
+        );
+    }
+    for warning in merged.warnings.iter().chain(&merged.damage) {
         print_error(&format!("warning: {warning}"));
     }
     if merged.tables.is_empty() {
@@ -118,6 +132,10 @@ fn add_file<'a>(merged: &mut Merged<'a>, input: &'a Input) -> anyhow::Result<()>
         },
     };
     drop(bytes);
+    if let Some(footer) = dump.missing_footer {
+        let file = input.path.display();
+        merged.damage.push(format!("{file}: does not end with {footer:?}, so it may be truncated"));
+    }
     merged.skipped.append(&mut dump.skipped);
     if dump.tables.is_empty() {
         ensure!(!input.is_explicit, NO_TABLES);

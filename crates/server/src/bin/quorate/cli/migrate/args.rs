@@ -55,6 +55,9 @@ pub(in crate::cli) struct ServerOrDumpArgs {
     /// of --from; files or directories
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(super) tables: Vec<String>,
+    /// Accept a damaged dump
+    #[arg(long)]
+    pub(super) force: bool,
 }
 
 #[derive(Debug, Clone, Args)]

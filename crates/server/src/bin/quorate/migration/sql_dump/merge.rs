@@ -6,12 +6,25 @@ use std::path::Path;
 use anyhow::{bail, ensure};
 use quorate::codec::sql::schema::{Dump, IMPORTED_COLUMNS, NacosTable, SqlRow};
 
+use crate::migration::inventory::MigrationScope;
+
 /// The rows of all files so far.
 #[derive(Default)]
 pub(super) struct Merged<'a> {
     pub(super) tables: BTreeMap<&'static NacosTable, MergedTable<'a>>,
     pub(super) skipped: BTreeSet<String>,
     pub(super) warnings: Vec<String>,
+    /// The evidence that the files differ from the database that they were exported from.
+    pub(super) damage: Vec<String>,
+}
+
+/// The likely reason why the `md5` column of a row does not match its content.
+#[derive(Clone, Copy)]
+enum MismatchCause {
+    /// The export corrupted the content.
+    Damage(&'static str),
+    /// The content is probably as its author intended.
+    Harmless(&'static str),
 }
 
 #[derive(Default)]
@@ -36,19 +49,35 @@ impl<'a> Merged<'a> {
                 );
             }
             for row in data.rows {
-                if row.md5_matches() == Some(false) {
-                    self.warnings.push(format!(
-                        "{file}: line {}: {}: the md5 column does not match the content; {}. The \
-                         content is used as it appears in the file",
-                        row.line,
-                        describe(kind, &row),
-                        mismatch_cause(&row)
-                    ));
-                }
                 table.insert(kind, path, row)?;
             }
         }
         Ok(())
+    }
+
+    /// Compares the content of each row that `selection` imports with its `md5` column.
+    pub(super) fn check_digests(&mut self, selection: &MigrationScope) {
+        for (kind, table) in &self.tables {
+            if kind.name == "his_config_info" && selection.versions == 0 {
+                continue;
+            }
+            for (path, row) in &table.rows {
+                let is_selected = selection.includes(value(row, "tenant_id"));
+                if !is_selected || row.md5_matches() != Some(false) {
+                    continue;
+                }
+                let (list, cause) = match mismatch_cause(row) {
+                    MismatchCause::Damage(cause) => (&mut self.damage, cause),
+                    MismatchCause::Harmless(cause) => (&mut self.warnings, cause),
+                };
+                list.push(format!(
+                    "{}: line {}: {}: the md5 column does not match the content; {cause}",
+                    path.display(),
+                    row.line,
+                    describe(kind, row)
+                ));
+            }
+        }
     }
 }
 
@@ -105,20 +134,21 @@ fn describe(kind: &NacosTable, row: &SqlRow) -> String {
     format!("{} row {:?}", kind.name, parts.join("/"))
 }
 
-fn mismatch_cause(row: &SqlRow) -> &'static str {
+fn mismatch_cause(row: &SqlRow) -> MismatchCause {
     let content = row.get("content");
     let with_lf = content.replace("\r\n", "\n");
     if row.is_digest_of(&with_lf) || row.is_digest_of(&with_lf.replace('\n', "\r\n")) {
-        "its line endings were converted, probably by Git or an editor"
+        MismatchCause::Harmless("its line endings were converted, probably by Git or an editor")
     } else if is_double_encoded(content) {
-        "its UTF-8 text was probably decoded as Latin-1, so check the character set of the export"
+        MismatchCause::Damage("its UTF-8 text was probably decoded as Latin-1")
     } else if content.is_ascii() && content.contains("??") || content.contains('\u{fffd}') {
-        "non-ASCII characters were probably lost, so export again with \
-         --default-character-set=utf8mb4"
+        MismatchCause::Damage("non-ASCII characters were probably lost")
     } else if !row.get("encrypted_data_key").is_empty() {
-        "the content is encrypted, and the md5 may be that of the plaintext"
+        MismatchCause::Harmless(
+            "the content is encrypted, and the md5 may be that of the plaintext",
+        )
     } else {
-        "the content was probably edited without updating the md5"
+        MismatchCause::Harmless("the content was probably edited without updating the md5")
     }
 }
 

@@ -76,12 +76,12 @@ async fn copy_reads_recorded_nacos_versions() {
             ready((status, body.into()))
         })
         .await;
-        // All versions have the same data, so only the first copy writes it.
+        // All versions have the same data, so only the first copy writes it. Each has a new address.
         let (same, copied) = if number == 0 { (0, 1) } else { (1, 0) };
         let counts = |count: u64| json!([count, count * same, count * copied, 0, 0]);
         let want = json!({"namespaces": counts(1), "configurations": counts(2), "releases": counts(1),
             "services": counts(2), "switches": [8, 8, 0, 0, 0]});
-        let line = "copy FROM --user nacos --password-file /dev/null --history 5";
+        let line = "copy FROM --user nacos --password-file /dev/null --history 5 --force";
         assert_eq!(migration.counts(line).await, want, "{number}");
     }
     let new = migration.new.client(0);
@@ -140,7 +140,7 @@ async fn copy_is_repeatable_and_overwrites_only_with_replace() {
     call(migration.old.client(0), "POST", idle).await;
     call(migration.old.client(0), "DELETE", idle).await;
     migration.from = start_v2_proxy(migration.old.client(0)).await;
-    assert_eq!(migration.counts("copy FROM").await, again);
+    assert_eq!(migration.counts("copy FROM --force").await, again);
 
     assert!(new.publish(&key, "mine").await.is_acknowledged());
     let done = migration.run("copy FROM").await.expect_success();

@@ -2,6 +2,7 @@
 //! failures.
 
 mod data_loss;
+mod other_sources;
 
 use std::convert::Infallible;
 use std::process::Stdio;
@@ -260,7 +261,7 @@ async fn baseline_survives_kill_and_other_arguments() {
     assert_contents(&migration, edited, [Some("1"), Some("2")]).await;
     migration.from.push_str("/nacos");
     let log = Follow::once(&migration, &[]).await;
-    assert!(log.contains("--from changed") && !log.contains("CONFLICT"), "{log}");
+    assert!(!log.contains("CONFLICT"), "{log}");
     assert_contents(&migration, edited, [Some("2"); 2]).await;
     assert_contents(&migration, deleted, [None; 2]).await;
 }

@@ -19,6 +19,7 @@ mod inventory;
 mod item;
 mod log;
 pub(crate) mod nacos_client;
+mod preflight;
 mod progress;
 mod report;
 mod server_settings;
@@ -115,9 +116,11 @@ impl Migration {
         let servers = PerSide { nacos: &nacos, quorate: &quorate };
         let selection = &self.selection;
         match self.step {
-            MigrationStep::Plan | MigrationStep::Copy => self.copy_server(servers, admin).await,
+            MigrationStep::Plan | MigrationStep::Copy => {
+                self.copy_server(servers, admin, url).await
+            }
             MigrationStep::Follow(options) => {
-                follow::follow(servers, url, selection, options).await
+                follow::follow(servers, url, selection, options, self.is_forced).await
             }
             MigrationStep::Verify => {
                 let baseline = readable_baseline(&quorate).await?.unwrap_or_default();
@@ -133,6 +136,7 @@ impl Migration {
         &self,
         servers: PerSide<&NacosClient>,
         admin: &ApiClient,
+        url: &str,
     ) -> Result<CommandOutput> {
         let baseline = readable_baseline(servers.quorate).await?;
         let saves_baseline = baseline.is_some();
@@ -143,7 +147,11 @@ impl Migration {
                 state_name()
             ));
         }
-        let baseline = baseline.unwrap_or_default();
+        let mut baseline = baseline.unwrap_or_default();
+        if !self.is_forced {
+            preflight::reject([preflight::other_source(&baseline, url)])?;
+        }
+        baseline.set_source(url);
         let mut source = Inventory::from_server(servers.nacos, &self.selection, &baseline).await?;
         let keys = source.keys();
         for (key, entry) in baseline.entries() {
@@ -199,11 +207,6 @@ impl Migration {
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => {
                 source.warnings.push(server_settings::NOT_IN_DUMP.to_owned());
-                if saves_baseline {
-                    let warning = "a migration is in progress: `follow` deletes the imported \
-                        configurations that Nacos does not have";
-                    source.warnings.push(warning.to_owned());
-                }
                 Ok(self.output(&copier.copy(&source).await?))
             }
             MigrationStep::Verify => {

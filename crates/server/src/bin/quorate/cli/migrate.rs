@@ -63,7 +63,8 @@ async fn follow(args: FollowArgs, flags: &ClientFlags<'_>) -> Result<CommandOutp
         trusts_losses: args.trust_losses,
     };
     let options = FollowOptions { interval: args.every, fail_after: args.fail_after, sync };
-    let migration = args.source.migration(MigrationStep::Follow(options), flags);
+    let mut migration = args.source.migration(MigrationStep::Follow(options), flags);
+    migration.is_forced = args.force;
     args.source.migrate(&migration, &[], flags).await
 }
 

@@ -94,7 +94,7 @@ struct BaselineDocument {
 /// The fields of the migration state other than the per-item baseline.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct BaselineHeader {
-    /// The `--from` value of the last `follow`.
+    /// The `--from` value of the last `copy` or `follow`: the cluster that the baseline describes.
     pub(super) from: Option<String>,
     /// The random ID of the `follow` process that owns the sync. Only one process may sync at a
     /// time.
@@ -128,9 +128,10 @@ pub(super) struct Baseline {
     /// another writer has changed the entry too.
     unsaved: BTreeMap<ItemKey, BaselineEntry>,
     unsaved_namespaces: BTreeSet<String>,
-    /// The Nacos URL and process ID that the next save writes to the header's `from` and `follower`
-    /// fields, to take over the sync.
-    claim: Option<(String, String)>,
+    unsaved_from: Option<String>,
+    /// The process ID that the next save writes to the header's `follower` field, to take over the
+    /// sync.
+    claim: Option<String>,
     /// The ID of this process, once it owns the sync.
     owner: Option<String>,
 }
@@ -152,6 +153,10 @@ impl Baseline {
 
     pub(super) fn entries(&self) -> impl Iterator<Item = (&ItemKey, &BaselineEntry)> {
         self.entries.iter()
+    }
+
+    pub(super) fn contains(&self, key: &ItemKey) -> bool {
+        self.entries.contains_key(key)
     }
 
     pub(super) fn get(&self, key: &ItemKey) -> BaselineEntry {
@@ -183,6 +188,13 @@ impl Baseline {
         }
     }
 
+    /// Records the Nacos cluster that the baseline describes.
+    pub(super) fn set_source(&mut self, from: &str) {
+        if self.header.from.as_deref() != Some(from) {
+            self.unsaved_from = Some(from.to_owned());
+        }
+    }
+
     /// Makes this process the owner of the sync. From then on, `refresh` and `save` fail with
     /// [`OwnershipLost`] when the migration is finished or another process claims it.
     pub(super) async fn claim(
@@ -191,7 +203,8 @@ impl Baseline {
         from: &str,
         id: String,
     ) -> Result<()> {
-        self.claim = Some((from.to_owned(), id.clone()));
+        self.set_source(from);
+        self.claim = Some(id.clone());
         self.save(quorate).await?;
         self.owner = Some(id);
         Ok(())
@@ -228,13 +241,17 @@ impl Baseline {
     /// Stores the unsaved changes, if there are any.
     pub(super) async fn save(&mut self, quorate: &NacosClient) -> Result<()> {
         for _ in 0..MAX_SAVE_ATTEMPTS {
-            if self.unsaved.is_empty() && self.unsaved_namespaces.is_empty() && self.claim.is_none()
-            {
+            let is_header_saved = self.unsaved_namespaces.is_empty()
+                && self.unsaved_from.is_none()
+                && self.claim.is_none();
+            if is_header_saved && self.unsaved.is_empty() {
                 return Ok(());
             }
-            if let Some((from, id)) = self.claim.clone() {
-                self.header.from = Some(from);
-                self.header.follower = Some(id);
+            if let Some(from) = &self.unsaved_from {
+                self.header.from = Some(from.clone());
+            }
+            if let Some(id) = &self.claim {
+                self.header.follower = Some(id.clone());
             }
             let text = self.serialize()?;
             if is_longer(&text, MAX_CONTENT_UNITS) {
@@ -248,6 +265,7 @@ impl Baseline {
                     self.md5 = Some(Md5::compute(text.as_bytes()).to_string());
                     self.unsaved.clear();
                     self.unsaved_namespaces.clear();
+                    self.unsaved_from = None;
                     self.claim = None;
                     return Ok(());
                 }

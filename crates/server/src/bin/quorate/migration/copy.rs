@@ -93,6 +93,12 @@ impl Copier<'_> {
         !self.replaces && self.baseline.get(key).agreed.quorate.is_some()
     }
 
+    /// Returns whether a config or namespace belongs in the baseline. A dump does not show that the
+    /// running Nacos has an item, and `follow` deletes an item of the baseline that Nacos lacks.
+    fn is_tracked(&self, source: &Inventory, key: &ItemKey) -> bool {
+        !source.is_dump || self.baseline.contains(key)
+    }
+
     /// Records an item that both clusters have in the baseline, unless that would hide a change.
     fn record(&mut self, key: &ItemKey, nacos: Fingerprint, quorate: Fingerprint) {
         // If the item already has a baseline and the sides differ, `follow` has yet to sync a
@@ -139,7 +145,7 @@ impl Copier<'_> {
                     new
                 }
             };
-            if is_named {
+            if is_named && self.is_tracked(source, &key) {
                 let [nacos, quorate] = [namespace, &stored].map(Fingerprint::for_namespace);
                 self.record(&key, nacos, quorate);
             }

@@ -17,7 +17,7 @@ use crate::client::resource_name::{DEFAULT_NAMESPACE, ResourceName};
 
 impl Inventory {
     pub(super) fn from_tables(mut tables: Tables, selection: &MigrationScope) -> Self {
-        let mut all = Self::default();
+        let mut all = Self { is_dump: true, ..Self::default() };
         let mut rows = |table: &str| {
             let mut rows = tables.remove(table).unwrap_or_default();
             rows.retain(|row| selection.includes(&config_name(row).namespace));

@@ -15,6 +15,7 @@ use super::ephemeral_instances::Mirror;
 use super::inventory::MigrationScope;
 use super::log::{self, SyncEvent};
 use super::nacos_client::{NacosApiError, NacosClient};
+use super::preflight;
 use super::source_and_target::{PerSide, Side};
 use super::sync::{SyncOptions, Syncer};
 use super::sync_pass::MigrationSync;
@@ -45,12 +46,16 @@ pub(super) async fn follow(
     url: &str,
     selection: &MigrationScope,
     options: FollowOptions,
+    is_forced: bool,
 ) -> Result<CommandOutput> {
     let listen = |kind| signal(kind).context("cannot install a signal handler");
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
 
     let mut baseline = Baseline::load(servers.quorate).await?;
+    if !is_forced {
+        preflight::reject([preflight::other_source(&baseline, url)])?;
+    }
     log_start(&baseline, url);
     let id = random_string(16)?;
     baseline.claim(servers.quorate, url, id).await?;
@@ -96,13 +101,6 @@ fn log_start(baseline: &Baseline, url: &str) {
     let items = baseline.entries().count();
     let started = SyncEvent::info("sync started; run `quorate migrate finish` to end it");
     log::print(&started.with("nacos", url).with("baseline_items", items));
-    let header = baseline.header();
-    if let Some(previous) = header.from.as_ref().filter(|previous| *previous != url) {
-        let event = SyncEvent::warn(
-            "--from changed; assuming the same Nacos cluster and keeping the baseline",
-        );
-        log::print(&event.with("previous", previous));
-    }
     if items == 0 {
         log::print(&SyncEvent::warn(
             "no baseline; items that exist in only one cluster are copied to the other, and none is deleted",

@@ -53,6 +53,8 @@ impl SourceConfig {
 /// Everything that a migration reads from Nacos or from its database.
 #[derive(Default)]
 pub(super) struct Inventory {
+    /// Whether the data is from a database dump, which may be outdated or of another cluster.
+    pub(super) is_dump: bool,
     /// The namespaces to create, by ID. `public` is not included.
     pub(super) namespaces: BTreeMap<String, Namespace>,
     /// Namespaces that hold data but were never created in Nacos.

@@ -11,7 +11,7 @@ mod naming;
 mod paging;
 mod session;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
@@ -33,6 +33,7 @@ pub(crate) use self::naming::{
 };
 use self::session::{Body, NacosSession, USE_API_PORT, error_message};
 pub(crate) use self::session::{NacosLogin, NacosTransport};
+use crate::client::endpoints::ServerEndpoints;
 use crate::client::lenient_serde::{from_object, or_default};
 use crate::client::response::{DataEnvelope, ErrorDetails};
 use crate::client::{ApiClient, ApiResponse, FORM, OutgoingRequest, UserPassword};
@@ -323,6 +324,18 @@ fn split_path(urls: &str) -> (String, String) {
     };
     let (servers, paths): (Vec<_>, Vec<_>) = urls.split(',').map(str::trim).map(split).unzip();
     (servers.join(","), paths.into_iter().next().unwrap_or_default())
+}
+
+/// Returns whether two values of `--from` have a server in common. The paths must be equal apart
+/// from the default context path, because a reverse proxy can serve several clusters.
+pub(crate) fn share_server(one: &str, other: &str) -> bool {
+    let locations = |urls: &str| -> BTreeSet<String> {
+        let (servers, path) = split_path(urls);
+        let mount = path.strip_suffix(DEFAULT_CONTEXT_PATH).unwrap_or(&path);
+        let nodes = ServerEndpoints::parse(&servers).map(|it| it.nodes).unwrap_or_default();
+        nodes.iter().map(|node| format!("{}{mount}", node.address)).collect()
+    };
+    !locations(one).is_disjoint(&locations(other))
 }
 
 /// Returns true if a response reports that the resource does not exist. Returns false for a 404

@@ -55,7 +55,7 @@ pub(in crate::cli) struct ServerOrDumpArgs {
     /// of --from; files or directories
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(super) tables: Vec<String>,
-    /// Accept a damaged dump
+    /// Accept a damaged dump, or a new address of Nacos
     #[arg(long)]
     pub(super) force: bool,
 }
@@ -90,6 +90,9 @@ pub(in crate::cli) struct FollowArgs {
     /// Sync mass deletions instead of pausing
     #[arg(long)]
     pub(super) trust_losses: bool,
+    /// Accept a new address of Nacos
+    #[arg(long)]
+    pub(super) force: bool,
     /// Exit with an error after the sync has failed for this long [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     #[arg(default_value = "5m", hide_default_value = true)]

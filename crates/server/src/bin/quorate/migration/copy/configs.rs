@@ -71,7 +71,7 @@ impl Copier<'_> {
             }
         }
         tally.same = agreed.len();
-        self.record_configs(&agreed, &rows);
+        self.record_configs(source, &agreed, &rows);
         let rejections = if self.is_dry_run {
             self.dry_run(&planned).await?
         } else {
@@ -80,31 +80,39 @@ impl Copier<'_> {
             for it in &planned {
                 let value = Some(it.source.fingerprint());
                 let pending = PendingWrite { target: Side::Quorate, value, last_record_id: None };
-                self.set_pending(it.name, Some(pending));
+                self.set_pending(source, it.name, Some(pending));
             }
             self.save().await?;
             self.write(&planned).await?
         };
         let mut written = Vec::new();
-        for PlannedWrite { name, source, .. } in &planned {
-            self.set_pending(name, None);
+        for PlannedWrite { name, source: config, .. } in &planned {
+            self.set_pending(source, name, None);
             match rejections.get(name) {
                 Some(reason) => tally.refused.push(format!("{name}: {reason}")),
                 None => {
                     tally.add_copied(name.to_string());
-                    written.push((*name, *source));
+                    written.push((*name, *config));
                 }
             }
         }
         if !self.is_dry_run && !planned.is_empty() {
             rows = self.catalog(source).await?;
         }
-        self.record_configs(&written, &rows);
+        self.record_configs(source, &written, &rows);
         Ok(tally)
     }
 
-    fn set_pending(&mut self, name: &ResourceName, pending: Option<PendingWrite>) {
+    fn set_pending(
+        &mut self,
+        source: &Inventory,
+        name: &ResourceName,
+        pending: Option<PendingWrite>,
+    ) {
         let key = ItemKey::Config(name.clone());
+        if !self.is_tracked(source, &key) {
+            return;
+        }
         let mut entry = self.baseline.get(&key);
         entry.pending = pending;
         self.baseline.set(&key, entry);
@@ -113,16 +121,21 @@ impl Copier<'_> {
     /// Records the baseline of configs that both clusters have. `rows` is Quorate's config list.
     fn record_configs(
         &mut self,
+        source: &Inventory,
         configs: &[(&ResourceName, &SourceConfig)],
         rows: &BTreeMap<ResourceName, ConfigSummary>,
     ) {
         for &(name, config) in configs {
+            let key = ItemKey::Config(name.clone());
+            if !self.is_tracked(source, &key) {
+                continue;
+            }
             let nacos = config.fingerprint();
             // If Quorate's content differs from Nacos's, it was changed after the copy and must not
             // become the baseline.
             let stored = rows.get(name).map(row_fingerprint);
             let stored = stored.filter(|stored| stored.content_md5() == nacos.content_md5());
-            self.record(&ItemKey::Config(name.clone()), nacos.clone(), stored.unwrap_or(nacos));
+            self.record(&key, nacos.clone(), stored.unwrap_or(nacos));
         }
     }
 

@@ -82,3 +82,48 @@ async fn follow_does_not_delete_config_from_dump() {
     Follow::once(&migration, &["--one-way"]).await;
     assert_contents(&migration, "imported", [None, Some("1")]).await;
 }
+
+#[tokio::test]
+async fn follow_writes_unrelated_config_to_nacos_only_with_force() {
+    let migration = MigrationFixture::new().await;
+    let (nacos, quorate) = (migration.old.client(0), migration.new.client(0));
+    let secret = "secret&tenant=pay";
+    publish(quorate, secret, "1").await;
+    for client in [nacos, quorate] {
+        publish(client, "shared", "1").await;
+    }
+    let error = follow_error(&migration).await;
+    assert!(error.contains("pay/G/secret") && !error.contains("shared"), "{error}");
+    // A sync that leaves the config out does not accept it for later ones.
+    for flags in [&["--one-way"][..], &["--namespaces", "public"]] {
+        Follow::once(&migration, flags).await;
+        assert!(follow_error(&migration).await.contains("pay/G/secret"));
+    }
+    assert_contents(&migration, secret, [None, Some("1")]).await;
+
+    Follow::once(&migration, &["--force"]).await;
+    assert_contents(&migration, secret, [Some("1"); 2]).await;
+    publish(quorate, "later", "1").await;
+    Follow::once(&migration, &[]).await;
+    assert_contents(&migration, "later", [Some("1"); 2]).await;
+}
+
+#[tokio::test]
+async fn dump_with_unrelated_config_is_rejected_during_sync() {
+    let migration = MigrationFixture::new().await;
+    publish(migration.old.client(0), "synced", "1").await;
+    Follow::once(&migration, &[]).await;
+    for (data_id, data_key, flags, is_copied) in [
+        ("synced", "", "", true),
+        ("cipher-a", "key", "", true),
+        ("other", "", "", false),
+        ("other", "", " --force", true),
+    ] {
+        let file = dump(data_id, data_key);
+        let line = format!("copy --tables {}{flags}", file.path().display());
+        let printed = migration.run(&line).await;
+        assert_eq!(printed.success, is_copied, "{printed:?}");
+        assert_eq!(printed.stderr.contains("public/G/other"), !is_copied, "{printed:?}");
+        assert_eq!(content(migration.new.client(0), data_id).await.is_some(), is_copied);
+    }
+}

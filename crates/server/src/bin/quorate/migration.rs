@@ -203,6 +203,9 @@ impl Migration {
             // `follow` would create it there.
             source.namespaces.retain(|_, namespace| !namespace.name.is_empty());
         }
+        if !self.is_forced && matches!(self.step, MigrationStep::Plan | MigrationStep::Copy) {
+            preflight::reject([preflight::only_in_dump(&source, &baseline)])?;
+        }
         let mut copier = self.copier(&quorate, admin, baseline, saves_baseline);
         match self.step {
             MigrationStep::Plan | MigrationStep::Copy => {

@@ -87,6 +87,7 @@ struct BaselineDocument {
     version: Option<u32>,
     from: Option<String>,
     follower: Option<String>,
+    two_way_namespaces: Option<Vec<String>>,
     unlisted_namespaces: BTreeSet<String>,
     items: Vec<(ItemKey, BaselineEntry)>,
 }
@@ -99,8 +100,24 @@ pub(super) struct BaselineHeader {
     /// The random ID of the `follow` process that owns the sync. Only one process may sync at a
     /// time.
     pub(super) follower: Option<String>,
+    /// The namespaces whose configs that process writes to Nacos. `None` means all.
+    two_way_namespaces: Option<Vec<String>>,
     /// Namespaces that hold data but were never created in Nacos.
     pub(super) unlisted_namespaces: BTreeSet<String>,
+}
+
+impl BaselineHeader {
+    /// Returns whether the last `follow` was started to write this namespace's configs to Nacos.
+    pub(super) fn is_two_way(&self, namespace: &str) -> bool {
+        let ids = self.two_way_namespaces.as_ref();
+        self.follower.is_some() && ids.is_none_or(|ids| ids.iter().any(|id| id == namespace))
+    }
+}
+
+/// The values of the header's fields with which a `follow` process takes over the sync.
+struct SyncClaim {
+    follower: String,
+    two_way_namespaces: Option<Vec<String>>,
 }
 
 /// Why a `follow` process no longer owns the sync.
@@ -129,9 +146,8 @@ pub(super) struct Baseline {
     unsaved: BTreeMap<ItemKey, BaselineEntry>,
     unsaved_namespaces: BTreeSet<String>,
     unsaved_from: Option<String>,
-    /// The process ID that the next save writes to the header's `follower` field, to take over the
-    /// sync.
-    claim: Option<String>,
+    /// The takeover that the next save writes to the header.
+    claim: Option<SyncClaim>,
     /// The ID of this process, once it owns the sync.
     owner: Option<String>,
 }
@@ -202,9 +218,10 @@ impl Baseline {
         quorate: &NacosClient,
         from: &str,
         id: String,
+        two_way_namespaces: Option<Vec<String>>,
     ) -> Result<()> {
         self.set_source(from);
-        self.claim = Some(id.clone());
+        self.claim = Some(SyncClaim { follower: id.clone(), two_way_namespaces });
         self.save(quorate).await?;
         self.owner = Some(id);
         Ok(())
@@ -250,8 +267,9 @@ impl Baseline {
             if let Some(from) = &self.unsaved_from {
                 self.header.from = Some(from.clone());
             }
-            if let Some(id) = &self.claim {
-                self.header.follower = Some(id.clone());
+            if let Some(claim) = &self.claim {
+                self.header.follower = Some(claim.follower.clone());
+                self.header.two_way_namespaces.clone_from(&claim.two_way_namespaces);
             }
             let text = self.serialize()?;
             if is_longer(&text, MAX_CONTENT_UNITS) {
@@ -280,10 +298,18 @@ impl Baseline {
     }
 
     fn serialize(&self) -> Result<String> {
-        let BaselineHeader { from, follower, unlisted_namespaces } = self.header.clone();
+        let BaselineHeader { from, follower, two_way_namespaces, unlisted_namespaces } =
+            self.header.clone();
         let items = self.entries.clone().into_iter().collect();
         let version = Some(VERSION);
-        let document = BaselineDocument { version, from, follower, unlisted_namespaces, items };
+        let document = BaselineDocument {
+            version,
+            from,
+            follower,
+            two_way_namespaces,
+            unlisted_namespaces,
+            items,
+        };
         Ok(serde_json::to_string(&document)?)
     }
 }
@@ -296,12 +322,19 @@ fn parse(text: &str) -> Result<(BaselineHeader, BTreeMap<ItemKey, BaselineEntry>
             state_name()
         )
     };
-    let BaselineDocument { version, from, follower, unlisted_namespaces, items } =
-        serde_json::from_str(text).with_context(invalid)?;
+    let BaselineDocument {
+        version,
+        from,
+        follower,
+        two_way_namespaces,
+        unlisted_namespaces,
+        items,
+    } = serde_json::from_str(text).with_context(invalid)?;
     if version.is_some_and(|version| version != VERSION) {
         bail!(invalid());
     }
-    Ok((BaselineHeader { from, follower, unlisted_namespaces }, items.into_iter().collect()))
+    let header = BaselineHeader { from, follower, two_way_namespaces, unlisted_namespaces };
+    Ok((header, items.into_iter().collect()))
 }
 
 #[cfg(test)]

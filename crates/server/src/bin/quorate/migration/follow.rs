@@ -54,11 +54,20 @@ pub(super) async fn follow(
 
     let mut baseline = Baseline::load(servers.quorate).await?;
     if !is_forced {
-        preflight::reject([preflight::other_source(&baseline, url)])?;
+        let mut mistakes = vec![preflight::other_source(&baseline, url)];
+        if !options.sync.is_one_way {
+            mistakes.push(preflight::only_in_quorate(servers, selection, &baseline).await?);
+        }
+        preflight::reject(mistakes)?;
     }
     log_start(&baseline, url);
     let id = random_string(16)?;
-    baseline.claim(servers.quorate, url, id).await?;
+    let two_way_namespaces = if options.sync.is_one_way {
+        Some(Vec::new())
+    } else {
+        (!selection.namespaces.is_empty()).then(|| selection.namespaces.clone())
+    };
+    baseline.claim(servers.quorate, url, id, two_way_namespaces).await?;
 
     let mirrors = PerSide { nacos: Mirror::new(Side::Nacos), quorate: Mirror::new(Side::Quorate) };
     let syncer = Syncer::new(servers, baseline, options.sync, &log::print);

@@ -55,7 +55,7 @@ pub(in crate::cli) struct ServerOrDumpArgs {
     /// of --from; files or directories
     #[arg(long, value_name = "PATH", num_args = 1..)]
     pub(super) tables: Vec<String>,
-    /// Accept a damaged dump, or a new address of Nacos
+    /// Accept a damaged or unrelated dump, or a new address of Nacos
     #[arg(long)]
     pub(super) force: bool,
 }
@@ -90,7 +90,7 @@ pub(in crate::cli) struct FollowArgs {
     /// Sync mass deletions instead of pausing
     #[arg(long)]
     pub(super) trust_losses: bool,
-    /// Accept a new address of Nacos
+    /// Accept a new address of Nacos, and write to it the configurations that only Quorate has
     #[arg(long)]
     pub(super) force: bool,
     /// Exit with an error after the sync has failed for this long [default: 5m]

@@ -139,7 +139,7 @@ impl World {
         };
         let process = async {
             let mut baseline = Baseline::load(&quorate).await?;
-            baseline.claim(&quorate, "nacos", self.below(1 << 30).to_string()).await?;
+            baseline.claim(&quorate, "nacos", self.below(1 << 30).to_string(), None).await?;
             let options = SyncOptions { on_conflict, is_one_way: false, trusts_losses: true };
             let syncer =
                 Syncer::new(PerSide { nacos: &nacos, quorate: &quorate }, baseline, options, &log);

@@ -143,3 +143,31 @@ async fn every_step_warns_only_about_nacos_after_3_1() {
         }
     }
 }
+
+#[tokio::test]
+async fn finish_advises_shutdown_only_if_every_check_ran() {
+    let mut migration = MigrationFixture::new().await;
+    let address = migration.old.client(0).address();
+    migration.old.client(0).publish(&Key::new("a"), "1").await.acknowledged();
+    migration.run("copy FROM").await.expect_success();
+    for (failing, warning) in [
+        ("/auth/user/list", Some("cannot compare users")),
+        ("/ns/client/list", Some("cannot search for instances")),
+        ("/ops/switches", Some("cannot compare naming switches")),
+        ("/core/state", Some("cannot read the Nacos version")),
+        ("/history/list", Some("cannot search the history")),
+        ("/no/route", None),
+    ] {
+        migration.from = start_mock_server(move |method, path| async move {
+            if path.contains(failing) {
+                return (500, "database error".into());
+            }
+            let response = Client::new(address).call(&method, &path).await.unwrap();
+            (response.status, response.body)
+        })
+        .await;
+        let text = migration.run("finish FROM").await.expect_success();
+        assert!(warning.is_none_or(|warning| text.contains(warning)), "{failing}: {text}");
+        assert_eq!(text.contains("you can shut down Nacos"), warning.is_none(), "{text}");
+    }
+}

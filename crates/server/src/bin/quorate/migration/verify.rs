@@ -78,9 +78,10 @@ pub(super) struct Verification {
     /// Whether Nacos has a user or role that Quorate lacks.
     #[serde(skip)]
     lacks_accounts: bool,
-    /// Whether Nacos may have kinds of data that the migration does not know.
+    /// Whether Nacos may have data that was not compared, because a check failed or Nacos is newer
+    /// than the versions that the migration knows.
     #[serde(skip)]
-    is_newer: bool,
+    is_incomplete: bool,
     warnings: Vec<String>,
 }
 
@@ -107,16 +108,16 @@ impl Verification {
         let mut ids = BTreeSet::new();
         for (server, listed) in [(servers.nacos, &listed.nacos), (servers.quorate, &listed.quorate)]
         {
-            ids.extend(
-                namespace_ids(server, listed, selection, baseline, &mut result.warnings).await,
-            );
+            let mut failures = Vec::new();
+            ids.extend(namespace_ids(server, listed, selection, baseline, &mut failures).await);
+            result.add_gaps(failures);
         }
         result.compare_configs(servers, &ids, known_betas(baseline, selection)).await?;
         result.compare_services(servers, &ids).await?;
         if selection.namespaces.is_empty() {
             result.compare_switches(servers).await;
             if let Err(error) = result.compare_accounts(servers.nacos, admin).await {
-                result.warnings.push(format!("cannot compare users and roles: {error:#}"));
+                result.add_gaps([format!("cannot compare users and roles: {error:#}")]);
             }
         } else {
             result.warnings.push(
@@ -126,15 +127,22 @@ impl Verification {
         match servers.nacos.server_state().await {
             Ok(state) => {
                 let newer = state.get("version").and_then(|it| server_settings::newer_version(it));
-                result.is_newer = newer.is_some();
-                result.warnings.extend(newer);
+                result.add_gaps(newer);
             }
-            Err(error) => result.warnings.push(format!("cannot read the Nacos version: {error}")),
+            Err(error) => result.add_gaps([format!("cannot read the Nacos version: {error}")]),
         }
         result.connections = servers.nacos.connections().await;
         result.warnings.extend_from_slice(&result.connections.warnings);
         result.warnings.extend([UNDETECTED_CLIENTS, API_LIMITS].map(str::to_owned));
         Ok(result)
+    }
+
+    /// Adds warnings about data that could not be compared.
+    fn add_gaps(&mut self, warnings: impl IntoIterator<Item = String>) {
+        for warning in warnings {
+            self.is_incomplete = true;
+            self.warnings.push(warning);
+        }
     }
 
     /// Builds the result for a database dump from a dry run of copying it. Gray releases that
@@ -202,7 +210,7 @@ impl Verification {
             warnings.extend(warning);
         }
         self.nacos_listeners = self.configs_by_listener.keys().cloned().collect();
-        self.warnings.extend(warnings);
+        self.add_gaps(warnings);
         Ok(())
     }
 
@@ -247,7 +255,7 @@ impl Verification {
                 self.different.extend(different.map(|it| format!("naming switch {}", it.name)));
                 self.warnings.extend(switches::omissions(&nacos));
             }
-            Err(error) => self.warnings.push(format!("cannot compare naming switches: {error}")),
+            Err(error) => self.add_gaps([format!("cannot compare naming switches: {error}")]),
         }
     }
 
@@ -444,7 +452,7 @@ pub(super) async fn finish(
         if scope.namespaces.is_empty() && result.connections.warnings.is_empty() {
             advice = if result.lacks_accounts {
                 "but users or roles are missing; import them before you stop Nacos"
-            } else if result.is_newer {
+            } else if result.is_incomplete {
                 "but Nacos may hold data that was not copied; check the warnings before you stop it"
             } else {
                 "and you can shut down Nacos"

@@ -285,3 +285,38 @@ async fn issuer_secret_file_is_reloaded_unless_invalid() {
     assert_eq!(sent().await, new);
     assert!(!auth_cluster.cluster.nodes()[0].log().contains("hunter2"));
 }
+
+#[tokio::test]
+async fn issuer_add_rejects_entry_that_other_customers_match() {
+    const GOOGLE: &str = "https://accounts.google.com";
+    const GITHUB: &str = "https://token.actions.githubusercontent.com";
+    const GITLAB: &str = "https://gitlab.com";
+    let auth_cluster = AuthCluster::start(1).await;
+    for (url, claims, is_open) in [
+        (GOOGLE, "sub=*", true),
+        (GOOGLE, "email=*@gmail.com", true),
+        (GOOGLE, "email=*acme.com", true),
+        (GOOGLE, "email=ada@gmail.com", false),
+        (GOOGLE, "email=*@acme.com", false),
+        (GOOGLE, "sub=* --claim hd=acme.com", false),
+        (GITHUB, "ref=refs/heads/main", true),
+        (GITHUB, "repository=acme*", true),
+        (GITHUB, "repository=*/orders", true),
+        (GITHUB, "sub=repo:*", true),
+        (GITHUB, "sub=*:ref:refs/heads/main", true),
+        (GITHUB, "sub=repo:acme/orders:*", false),
+        (GITHUB, "repository=acme/* --claim ref=refs/heads/main", false),
+        (GITLAB, "ref_protected=true", true),
+        (GITLAB, "sub=project_path:acme/*", false),
+        (GITLAB, "groups_direct=acme", false),
+        ("https://token.actions.githubusercontent.com/acme", "sub=*", false),
+        ("https://gitlab.example.com", "sub=*", false),
+    ] {
+        // The node rejects this role after the claims and before discovery, so it never contacts
+        // the provider.
+        let flags = format!("--audience quorate --role ROLE_ADMIN --claim {claims}");
+        let error = add(&auth_cluster, "ci", url, &flags).await.expect_failure();
+        let expected = if is_open { "anyone can get a token" } else { "only to local users" };
+        assert!(error.contains(expected), "{url} {claims}: {error}");
+    }
+}

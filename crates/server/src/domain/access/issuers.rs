@@ -20,6 +20,100 @@ const MAX_ITEMS: usize = 20;
 /// Maximum length of each string in a mapping, in bytes.
 const MAX_STRING_BYTES: usize = 512;
 
+/// An OIDC provider that issues the tokens of all its customers under one URL.
+struct SharedIssuer {
+    url: &'static str,
+    /// The claims that start with the name or ID of a customer, or are an email address.
+    owner_claims: &'static [&'static str],
+    example: &'static str,
+}
+
+/// The claim names are from the providers' OIDC documentation. `repo` is a key in GitHub's `sub`.
+const SHARED_ISSUERS: [SharedIssuer; 3] = [
+    SharedIssuer {
+        url: "https://accounts.google.com",
+        owner_claims: &[
+            "email",
+            "google.compute_engine.project_id",
+            "google.compute_engine.project_number",
+            "hd",
+            "sub",
+        ],
+        example: "hd=DOMAIN",
+    },
+    SharedIssuer {
+        url: "https://token.actions.githubusercontent.com",
+        owner_claims: &[
+            "enterprise",
+            "enterprise_id",
+            "job_workflow_ref",
+            "repo",
+            "repository",
+            "repository_id",
+            "repository_owner",
+            "repository_owner_id",
+            "sub",
+            "workflow_ref",
+        ],
+        example: "repository=OWNER/NAME",
+    },
+    SharedIssuer {
+        url: "https://gitlab.com",
+        owner_claims: &[
+            "email",
+            "groups",
+            "groups_direct",
+            "https://gitlab.org/claims/groups/developer",
+            "https://gitlab.org/claims/groups/maintainer",
+            "https://gitlab.org/claims/groups/owner",
+            "namespace_id",
+            "namespace_path",
+            "nickname",
+            "preferred_username",
+            "project_id",
+            "project_path",
+            "sub",
+            "user_id",
+            "user_login",
+        ],
+        example: "project_path=GROUP/NAME",
+    },
+];
+
+impl SharedIssuer {
+    /// Returns whether only the tokens of one customer can match a claim's pattern.
+    fn selects_one_owner(&self, claim: &str, pattern: &str) -> bool {
+        // The subject of a CI job has the form `CLAIM:VALUE:...`.
+        let mut fields = pattern.split(':');
+        let (claim, value) = match (claim, fields.next(), fields.next()) {
+            ("sub", Some(inner), Some(value)) => (inner, value),
+            _ => (claim, pattern),
+        };
+        let owner = match (claim, value.rsplit_once('@')) {
+            // Anyone can get an address in these domains.
+            ("email", Some((_, "gmail.com" | "googlemail.com"))) => value,
+            ("email", Some((_, domain))) => domain,
+            _ => value.split('/').next().unwrap_or_default(),
+        };
+        self.owner_claims.contains(&claim) && !owner.contains('*')
+    }
+}
+
+/// Rejects a mapping that the other customers of a shared provider could match.
+fn check_owner(issuer: &Issuer) -> Result<(), AccessChangeError> {
+    let Some(shared) = SHARED_ISSUERS.iter().find(|it| it.url == issuer.url) else {
+        return Ok(());
+    };
+    if issuer.claims.iter().any(|(claim, pattern)| shared.selects_one_owner(claim, pattern)) {
+        return Ok(());
+    }
+    invalid(format!(
+        "anyone can get a token from {} that matches these claims; add a claim that names your \
+         organization without a wildcard, such as {}",
+        shared.url, shared.example
+    ))
+}
+
 /// Returns whether a string is a valid OAuth scope (RFC 6749, section 3.3).
 fn is_scope(text: &str) -> bool {
     let is_letter = |it: u8| it.is_ascii_graphic() && !b"\"\\".contains(&it);
@@ -52,13 +146,13 @@ fn check(issuer: &Issuer) -> Result<(), AccessChangeError> {
              and not blank"
         ));
     }
-    // At least one claim is required, because anyone can get a token from a public provider.
     let parts = [claims.len(), roles.len()];
     if parts.iter().any(|count| !(1..=MAX_ITEMS).contains(count)) {
         return invalid(format!(
             "an issuer needs 1 to {MAX_ITEMS} claims and 1 to {MAX_ITEMS} roles"
         ));
     }
+    check_owner(issuer)?;
     if !scopes.is_empty() && !is_for_login {
         return invalid("scopes require --login");
     }

@@ -26,9 +26,9 @@ async fn endpoint_sends_hidden_headers_and_keeps_token_behind_masked_url() {
 
     set("token=***", " --keep-headers").await.expect_success();
     for (query, flags, expected) in [
-        ("token=***&a=1", "", "hidden token"),
+        ("token=***&a=1", " --force", "hidden token"),
         ("token=other", " --keep-headers", "keepHeaders"),
-        ("token=***", " --header Host:a", "reserved"),
+        ("token=***", " --header Host:a --force", "reserved"),
         ("token=***", " --header private-key", "Name: value"),
     ] {
         let error = set(query, flags).await.expect_failure();
@@ -40,12 +40,42 @@ async fn endpoint_sends_hidden_headers_and_keeps_token_behind_masked_url() {
     assert_eq!(request.headers["x-api-key"], "private-key");
     operator.assert_hidden(&["private-token", "private-tenant", "private-key"]).await;
 
-    set("token=***", " --header X-Api-Key:密钥").await.expect_success();
+    set("token=***", " --header X-Api-Key:密钥 --force").await.expect_success();
     assert_eq!(send().await.headers["x-api-key"], "密钥", "a value can be any UTF-8 text");
 
-    set("token=***", "").await.expect_success();
+    set("token=***", " --force").await.expect_success();
     assert_eq!(operator.get("endpoints/hook").await["headerNames"], json!([]));
     assert!(!send().await.headers.contains_key("x-api-key"));
+}
+
+#[tokio::test]
+async fn endpoint_set_removes_stored_headers_only_with_force() {
+    let (operator, receiver) = (Operator::start().await, WebhookReceiver::start().await);
+    let set = async |flags: &str| {
+        let line = format!("endpoint set hook {} --namespaces *{flags}", receiver.url());
+        operator.run(&line, "Bearer token\n").await
+    };
+    set(" --authorization-file - --header X-A:1 --header X-B:1").await.expect_success();
+    let stored = operator.get("endpoints/hook").await;
+    for (flags, lost, advice) in [
+        ("", "(x-a, x-b, authorization)", "pass --keep-headers --keep-authorization if"),
+        (" --authorization-file -", "(x-a, x-b)", "pass --keep-headers if"),
+        (" --keep-headers", "(authorization)", "pass --keep-authorization if"),
+        (" --keep-authorization --header X-A:2", "(x-b)", "supply them again"),
+    ] {
+        assert_contains(&set(flags).await.expect_failure(), &[lost, advice, "--force"]);
+    }
+    for flags in [
+        " --keep-authorization --keep-headers",
+        " --authorization-file - --header x-a:2 --header X-B:2",
+    ] {
+        set(flags).await.expect_success();
+        assert_eq!(operator.get("endpoints/hook").await, stored);
+    }
+    for flags in [" --force", ""] {
+        set(flags).await.expect_success();
+        assert_eq!(operator.get("endpoints/hook").await["hasAuthorization"], false);
+    }
 }
 
 #[tokio::test]

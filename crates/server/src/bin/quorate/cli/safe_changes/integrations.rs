@@ -21,7 +21,7 @@ use self::args::{EndpointCommand, EventFilterFlags, ExtraHeaderFlags, NameArg, W
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::client::OutgoingRequest;
-use crate::client::response::{Received, parse_response};
+use crate::client::response::{Received, error_status, parse_response};
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{
     escape_control_chars, plain_text, pretty_json, print_error, row, table, yes_or_no,
@@ -73,6 +73,46 @@ async fn delete(ctx: &CommandContext, collection: &str, kind: &str, name: &str) 
     ))
 }
 
+async fn find_endpoint(ctx: &CommandContext, name: &str) -> Result<Option<EndpointSummary>> {
+    let EndpointList::<Received<EndpointSummary>> { endpoints } =
+        ctx.server.get_json(ENDPOINTS).await?;
+    Ok(endpoints.into_iter().map(Received::into_inner).find(|it| it.name == name))
+}
+
+/// Fails if `request` would remove a stored header, whose value cannot be read back.
+async fn check_headers_kept(
+    ctx: &CommandContext,
+    name: &str,
+    request: &EndpointRequest,
+) -> Result<()> {
+    let stored = match find_endpoint(ctx, name).await {
+        // Saving an endpoint needs only the write permission.
+        Err(error) if error_status(&error) == Some(403) => None,
+        stored => stored?,
+    };
+    let Some(stored) = stored.filter(|it| !it.is_secret_unreadable) else { return Ok(()) };
+    let mut lost = stored.header_names;
+    lost.retain(|header| {
+        !request.keep_headers && !request.headers.keys().any(|it| it.eq_ignore_ascii_case(header))
+    });
+    let mut flags = Vec::new();
+    if !lost.is_empty() {
+        flags.push("--keep-headers");
+    }
+    if stored.has_authorization && !request.keep_authorization && request.authorization.is_none() {
+        lost.push("authorization".to_owned());
+        flags.push("--keep-authorization");
+    }
+    ensure!(
+        lost.is_empty(),
+        "endpoint {name} would lose its stored headers ({}): supply them again, pass {} if the URL \
+         is unchanged, or pass --force to remove them",
+        lost.join(", "),
+        flags.join(" ")
+    );
+    Ok(())
+}
+
 impl ApiCommand for EndpointCommand {
     type Output = String;
 
@@ -90,6 +130,7 @@ impl ApiCommand for EndpointCommand {
                 authorization_file,
                 keep_authorization,
                 headers,
+                force,
             } => {
                 let authorization = read_secret(authorization_file)?;
                 let keep_headers = headers.keep_headers;
@@ -102,6 +143,9 @@ impl ApiCommand for EndpointCommand {
                     headers,
                     keep_headers,
                 };
+                if !force {
+                    check_headers_kept(ctx, &name, &request).await?;
+                }
                 let result: Value = put(ctx, &format!("{ENDPOINTS}/{name}"), &request).await?;
                 Ok(format_escaped(ctx, &result, &format!("saved endpoint {name}\n")))
             }
@@ -158,9 +202,7 @@ async fn save_with_endpoint(
     url: String,
     webhook: &WebhookRequest,
 ) -> Result<Received<WebhookSummary>> {
-    let EndpointList::<Received<EndpointSummary>> { endpoints } =
-        ctx.server.get_json(ENDPOINTS).await?;
-    if let Some(existing) = endpoints.iter().find(|it| it.name == name) {
+    if let Some(existing) = find_endpoint(ctx, name).await? {
         bail!(
             "endpoint {name} already exists: pass `--endpoint {word}` instead of --url. To change \
              its URL, run `quorate endpoint set {word} URL --namespaces {}`",

@@ -30,6 +30,9 @@ pub(crate) enum EndpointCommand {
         keep_authorization: bool,
         #[command(flatten)]
         headers: ExtraHeaderFlags,
+        /// Remove the stored headers that are neither supplied nor kept
+        #[arg(long)]
+        force: bool,
     },
     /// Delete an endpoint that no webhook uses
     #[command(visible_aliases = ["rm", "remove"], alias = "del")]

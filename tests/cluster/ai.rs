@@ -4,6 +4,7 @@ mod agents;
 mod approval;
 mod availability;
 mod fixture;
+mod latest_deletion;
 mod mcp_command;
 mod mcp_concurrency;
 mod mcp_endpoints;

@@ -63,6 +63,7 @@ async fn mcp_command_publishes_compares_promotes_and_deletes() {
 
     // An unset shell variable must not delete all versions.
     cli.fails(&["delete", NAME, "--version", ""], "", 2, "a version cannot be empty").await;
+    cli.ok(&["set-latest", NAME, "1"]).await;
     let deleted = cli.ok(&["delete", NAME, "--version", "2"]).await;
     assert_eq!(deleted, format!("deleted version 2 of MCP server {NAME}\n"));
     assert_eq!(cli.json(&["versions", NAME]).await.as_array().unwrap().len(), 3);

@@ -116,10 +116,10 @@ async fn check_delete(cli: &AgentCli) {
     cli.fails(&["delete", BOT, "--version", ""], "", 2, "cannot be empty").await;
     cli.fails(&["delete", BOT, "--version", "9"], "", 1, "version \"9\"").await;
     assert_eq!(
-        cli.ok(&["rm", BOT, "--version", "2"]).await,
-        "deleted version 2 of agent Bot 1&2\n"
+        cli.ok(&["rm", BOT, "--version", "3"]).await,
+        "deleted version 3 of agent Bot 1&2\n"
     );
-    assert_eq!(column(&cli.json(&["versions", BOT]).await, "version"), ["1", "3", "4"]);
+    assert_eq!(column(&cli.json(&["versions", BOT]).await, "version"), ["1", "2", "4"]);
     cli.ok(&["delete", BOT, "--yes"]).await;
     cli.fails(&["delete", BOT, "--yes"], "", 1, "not found").await;
 }

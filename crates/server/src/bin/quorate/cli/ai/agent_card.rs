@@ -20,8 +20,8 @@ use self::args::{
 };
 use super::masking::{DocumentMasking, note_masked};
 use super::registry::{
-    confirm_deletion, format_request, list_pages, namespace, read_json_object, registry_data,
-    requested_rollout,
+    check_successor, confirm_deletion, format_request, list_pages, namespace, read_json_object,
+    registry_data, requested_rollout,
 };
 use crate::cli::args::connection::ClientFlags;
 use crate::cli::args::data::parameter;
@@ -189,10 +189,20 @@ async fn delete(ctx: &CommandContext, args: AgentDeleteArgs) -> Result<String> {
     let agent = agent_query(ctx, &name);
     // Check that the target exists, because the server also reports success for one that does not.
     match (versions(ctx, &format!("{agent}consistency=linearizable")).await, &version) {
-        (Ok(all), Some(version)) => ensure!(
-            all.iter().any(|it| it.version == *version),
-            "version {version:?} of agent {name:?} not found: see `quorate agent-card versions`"
-        ),
+        (Ok(all), Some(version)) => {
+            ensure!(
+                all.iter().any(|it| it.version == *version),
+                "version {version:?} of agent {name:?} not found: see `quorate agent-card versions`"
+            );
+            if all.iter().any(|it| it.is_latest && it.version == *version) {
+                let listed: Vec<_> = all.iter().map(|it| it.version.as_str()).collect();
+                check_successor(
+                    version,
+                    &listed,
+                    "quorate agent-card publish --overwrite --latest",
+                )?;
+            }
+        }
         (Ok(_), None) => {}
         // Deleting needs only the write permission.
         (Err(error), _) if error_status(&error) == Some(403) => {}

@@ -16,14 +16,15 @@ use serde_json::json;
 use self::args::{McpArgs, McpCommand, McpListArgs, McpSwitchArgs, McpVersionArgs};
 use self::view::{McpDetailView, McpListRow};
 use super::registry::{
-    confirm_deletion, format_request, list_pages, namespace, registry_data, requested_rollout,
+    check_successor, confirm_deletion, format_request, list_pages, namespace, registry_data,
+    requested_rollout,
 };
 use crate::cli::args::connection::ClientFlags;
 use crate::cli::args::data::parameter;
 use crate::cli::context::api_command::{self, ApiCommand, CommandScope};
 use crate::cli::context::paging::RowList;
 use crate::cli::context::{CommandContext, seen_namespaces};
-use crate::client::response::{Received, parse_response};
+use crate::client::response::{Received, error_status, parse_response};
 use crate::terminal::exit_code::{CommandOutput, EXIT_COMPARISON_ERROR, EXIT_FAILURE};
 use crate::terminal::output::{escape_control_chars, truncation_note};
 
@@ -77,6 +78,9 @@ impl ApiCommand for McpCommand {
                     Some(version) => format!("version {version} of MCP server {name}"),
                     None => format!("MCP server {name} and all its versions"),
                 };
+                if let Some(version) = &version {
+                    check_deletion(ctx, &name, version).await?;
+                }
                 confirm_deletion(&subject, yes)?;
                 let result = json!({"namespace": namespace(ctx), "name": name, "version": version});
                 let path = server_path(ctx, McpVersionArgs { name, version });
@@ -111,6 +115,23 @@ fn server_path(ctx: &CommandContext, McpVersionArgs { name, version }: McpVersio
 
 async fn detail(ctx: &CommandContext, server: McpVersionArgs) -> Result<Received<McpDetailView>> {
     registry_data(&ctx.server.get(&(server_path(ctx, server) + "withHealth=true")).await?)
+}
+
+/// Fails if the deletion of `version` would promote another that the user has not chosen.
+async fn check_deletion(ctx: &CommandContext, name: &str, version: &str) -> Result<()> {
+    let server = McpVersionArgs { name: name.to_owned(), version: Some(version.to_owned()) };
+    let response = ctx.server.get(&(server_path(ctx, server) + "consistency=linearizable")).await?;
+    let detail: McpDetailView = match registry_data(&response) {
+        // Deleting needs only the write permission, and is the remedy for a version whose documents
+        // are missing or malformed.
+        Err(error) if matches!(error_status(&error), Some(403 | 404 | 500)) => return Ok(()),
+        detail => detail?,
+    };
+    if detail.all_versions.iter().any(|it| it.is_latest && it.version == version) {
+        let versions: Vec<_> = detail.all_versions.iter().map(|it| it.version.as_str()).collect();
+        check_successor(version, &versions, "quorate mcp set-latest")?;
+    }
+    Ok(())
 }
 
 async fn update(

@@ -65,11 +65,11 @@ impl McpDetailView {
 #[serde(default)]
 pub(super) struct McpVersionRow {
     #[serde(deserialize_with = "or_default")]
-    version: String,
+    pub(super) version: String,
     #[serde(deserialize_with = "or_default")]
     release_date: String,
     #[serde(deserialize_with = "or_default")]
-    is_latest: bool,
+    pub(super) is_latest: bool,
 }
 
 #[derive(Default, Deserialize)]

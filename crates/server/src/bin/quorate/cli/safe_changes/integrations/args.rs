@@ -55,8 +55,9 @@ pub(crate) enum WebhookCommand {
         /// URL that receives the events; creates an endpoint with the webhook's name and namespaces
         #[arg(long, conflicts_with = "endpoint")]
         url: Option<String>,
-        /// Request format; chat formats default to approval requests, pauses and rollbacks
-        /// [default: the current format, or standard]
+        /// Request format; chat formats default to approval requests, emergency changes, rollout
+        /// problems, and service outages and recoveries [default: the current format, or
+        /// standard]
         #[arg(long, value_enum)]
         format: Option<WebhookFormat>,
         #[command(flatten)]

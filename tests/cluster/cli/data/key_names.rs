@@ -32,7 +32,7 @@ async fn edit_between_yaml_brackets_stays_loadable() {
 }
 
 #[tokio::test]
-async fn set_warns_about_key_that_differs_in_case_or_separators() {
+async fn set_refuses_key_that_differs_in_case_or_separators() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);
     let json = r#"{"Logging": {"LogLevel": {"Default": "Information"}}, "db": {"max-size": 5}}"#;
@@ -46,12 +46,18 @@ async fn set_warns_about_key_that_differs_in_case_or_separators() {
         ("g.json", r#"{"a": 1, "A": 1}"#, "a", None),
     ] {
         cli.publish(name, content).await;
-        for flag in [" --dry-run", ""] {
-            let output = cli.run(&format!("config set {name} {key}=7{flag}"), "").await;
-            let warning = existing.map(|it| format!("differs from the existing {it:?} only in"));
-            Cli::check(&output, 0, warning.as_deref().unwrap_or_default());
-            assert_eq!(output.stderr.matches("warning").count(), warning.iter().len(), "{key}");
-        }
+        let set = format!("config set {name} {key}=7");
+        let Some(existing) = existing else {
+            let output = cli.run(&set, "").await;
+            assert!(output.success && !output.stderr.contains("warning"), "{output:#?}");
+            continue;
+        };
+        let cause = format!("differs from the existing {existing:?} only in");
+        cli.fails(&set, &cause).await;
+        let dry_run = cli.run(&format!("{set} --dry-run"), "").await;
+        assert!(dry_run.code == Some(1) && dry_run.stdout.contains(&cause), "{dry_run:#?}");
+        assert_eq!(cli.ok(&format!("config get {name}")).await, content);
+        Cli::check(&cli.run(&format!("{set} --force"), "").await, 0, &cause);
     }
 }
 

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::cli::args::data::split_assignment;
 use crate::cli::context::CommandContext;
+use crate::cli::safe_changes::submit::findings::CommandMistake;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::{escape_control_chars, print_error};
@@ -48,12 +49,15 @@ pub(super) fn is_assignment(argument: &Path) -> bool {
 }
 
 /// The result of the assignments of `config set`.
+#[derive(Default)]
 pub(super) struct EditedContent {
     pub(super) content: String,
     /// The keys that had no value.
     added: Vec<String>,
     changed: Vec<String>,
     notes: Vec<String>,
+    /// The new keys that are misspellings of existing ones.
+    pub(super) mistakes: Vec<CommandMistake>,
 }
 
 impl EditedContent {
@@ -86,8 +90,7 @@ pub(super) fn set(
     let missing =
         || format!("configuration {name} not found: create it with `quorate config publish`");
     let content = config.content().with_context(missing)?.to_owned();
-    let mut edited =
-        EditedContent { content, added: Vec::new(), changed: Vec::new(), notes: Vec::new() };
+    let mut edited = EditedContent { content, ..EditedContent::default() };
     let format = format_of(name, config)?;
     for (number, assignment) in (1..).zip(assignments) {
         // The argument is not quoted in the error, because it may be part of a password.
@@ -100,11 +103,13 @@ pub(super) fn set(
         edited
             .notes
             .extend(is_respelled.then(|| format!("note: {name} spells {key:?} as {written:?}")));
-        edited.notes.extend(lookalike.map(|existing| {
-            format!(
-                "warning: {name}: the new key {written:?} differs from the existing {existing:?} only in \
+        edited.mistakes.extend(lookalike.map(|existing| CommandMistake {
+            name: name.clone(),
+            cause: format!(
+                "{name}: the new key {written:?} differs from the existing {existing:?} only in \
                  case or separators, so an application may ignore one of them or reject the file"
-            )
+            ),
+            advice: "Use the existing spelling, or pass --force".to_owned(),
         }));
         if content != edited.content {
             let get = |name| lookup::get(format, &edited.content, name);

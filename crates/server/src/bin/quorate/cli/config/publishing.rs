@@ -109,15 +109,17 @@ impl PublishArgs {
             current = ctx.fetch_latest(&name).await?;
         }
         let mut plan = plan(&current)?;
-        let edited =
+        let mut edited =
             whole.is_none().then(|| keys::set(&name, &current, assignments)).transpose()?;
         edited.iter().for_each(keys::EditedContent::print_notes);
         plan.file = whole.is_some().then(|| source.file().to_string_lossy().into_owned());
         let is_rollout = rollout.is_requested();
+        let mistakes = edited.as_mut().map(|it| std::mem::take(&mut it.mistakes));
         let submission = Submission {
             flags: rollout,
             is_dry_run: dry_run,
             force,
+            mistakes: mistakes.unwrap_or_default(),
             diffs: if dry_run { DiffScope::All } else { DiffScope::None },
             open,
             ..Submission::default()

@@ -22,7 +22,7 @@ use anyhow::{Context as _, Result, bail};
 use quorate::api::native_types::plan::{DiffScope, ExpectedVersion, PlanReport};
 use quorate::api::native_types::reach::ReachRequest;
 
-use self::findings::SortedFindings;
+use self::findings::{CommandMistake, SortedFindings};
 use self::plan::{ChangePlan, PlannedBatch};
 use self::rehearsal::Rehearsal;
 use self::rejection::Refusal;
@@ -43,6 +43,8 @@ pub(in crate::cli) struct Submission {
     pub(in crate::cli) is_dry_run: bool,
     /// Whether the changes are made despite the mistakes that the plan reports.
     pub(in crate::cli) force: bool,
+    /// The mistakes that the command has found. With `force` or a question, they are warnings.
+    pub(in crate::cli) mistakes: Vec<CommandMistake>,
     /// The diffs that the command shows. With any, the plan also counts the listeners.
     pub(in crate::cli) diffs: DiffScope,
     /// Whether the plan counts the listeners even without diffs.
@@ -139,7 +141,7 @@ pub(in crate::cli) async fn submit(
             .findings
             .retain(|it| it.is_mistake || it.line.is_none_or(|line| plan.warns_about(&name, line)));
     }
-    let findings = SortedFindings::of(ctx, &verdict.plan, submission.force, |it| plan.source(it));
+    let findings = submission.findings(ctx, &*plan, &verdict);
     notes.print(&findings.warnings);
     plan.review(ctx, &verdict.plan)?;
     if submission.is_dry_run {
@@ -206,6 +208,21 @@ async fn note_reach(ctx: &CommandContext, batches: &[PlannedBatch<'_>]) {
 impl Submission {
     fn aborts(&self) -> bool {
         self.flags.abort_rollouts && !self.open.ids().is_empty()
+    }
+
+    /// Returns the mistakes and warnings of the server's plan and of the command.
+    fn findings(
+        &self,
+        ctx: &CommandContext,
+        plan: &impl ChangePlan,
+        verdict: &Verdict,
+    ) -> SortedFindings {
+        let mut findings = SortedFindings::of(ctx, &verdict.plan, self.force, |it| plan.source(it));
+        let is_accepted = self.force || self.question.is_some();
+        for mistake in &self.mistakes {
+            findings.add(mistake, is_accepted);
+        }
+        findings
     }
 
     /// Returns the way to get approval for the batches.

@@ -18,6 +18,14 @@ use crate::terminal::output::print_error;
 #[error("{}\nNothing was changed", .0.join("\n"))]
 pub(in crate::cli) struct Mistakes(Vec<String>);
 
+/// A mistake that the command recognizes itself, unlike the findings in the server's plan.
+pub(in crate::cli) struct CommandMistake {
+    pub(in crate::cli) name: ResourceName,
+    pub(in crate::cli) cause: String,
+    /// The way to proceed.
+    pub(in crate::cli) advice: String,
+}
+
 /// The findings of a plan, as the command reports them.
 #[derive(Default)]
 pub(in crate::cli) struct SortedFindings {
@@ -58,6 +66,16 @@ impl SortedFindings {
             }
         }
         sorted
+    }
+
+    /// Adds a mistake, which is only a warning if it `is_accepted`.
+    pub(super) fn add(&mut self, mistake: &CommandMistake, is_accepted: bool) {
+        let CommandMistake { name, cause, advice } = mistake;
+        if is_accepted {
+            self.warnings.push(format!("warning: {cause}"));
+        } else {
+            self.mistakes.push((name.clone(), format!("{cause}. {advice}")));
+        }
     }
 
     pub(super) fn check(&self) -> Result<(), Mistakes> {

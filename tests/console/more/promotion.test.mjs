@@ -88,6 +88,35 @@ test("a clone shows its diff and replaced secrets, and mixed changes make one re
   await close();
 });
 
+test("a secret that the target does not mask is promoted or cloned only with Publish anyway", async () => {
+  for (const namespace of ["strict", "lax"]) await createNamespace(world.server, namespace);
+  await world.server.publish("secrets.json", '{"keys": ["door"]}', { groupName: "QUORATE", namespaceId: "strict" });
+  await publish("strict", "door.yml", "door: sesame\npool: 8\n");
+  await publish("lax", "door.yml", "pool: 4\n");
+  const { page, close } = await world.enter("/console/compare?ns=strict&with=lax");
+  const form = page.getByRole("dialog");
+  const confirm = form.locator("[type=submit]");
+  const acceptAndCancel = async () => {
+    await checkbox(form, "Publish anyway").waitFor();
+    assert.ok(await confirm.isDisabled());
+    await checkbox(form, "Publish anyway").check();
+    await confirm.click({ trial: true });
+    await submit(form, "Cancel");
+  };
+
+  await button(page.getByRole("row", { name: "door.yml" }), "Promote keys…").click();
+  await checkbox(form, "pool").check();
+  await confirm.click({ trial: true });
+  assert.equal(await checkbox(form, "Publish anyway").count(), 0);
+  await checkbox(form, "door").check();
+  await acceptAndCancel();
+
+  await page.getByRole("row", { name: "door.yml" }).getByRole("checkbox").check();
+  await button(page, "Clone 1 to lax").click();
+  await acceptAndCancel();
+  await close();
+});
+
 test("configs that the user may only read masked are listed as not compared", async () => {
   const permissions = { "left:*:config/same.yml": "r", "right:*:config/other.yml": "r" };
   for (const namespace of ["left", "right"]) {

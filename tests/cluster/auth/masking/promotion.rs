@@ -85,13 +85,11 @@ async fn check_read_permission_is_required(masked: &MaskedCluster) {
 }
 
 async fn check_warnings_and_hints(masked: &MaskedCluster) {
-    masked.put("tenant=dev&group=g&dataId=own.yml", "monkey: banana\nA: 1\n").await;
+    masked.put("tenant=dev&group=g&dataId=own.yml", "A: 1\n").await;
     masked.put("tenant=prod&group=g&dataId=own.yml", "a: 9\n").await;
     masked.put("tenant=dev&group=g&dataId=maven.yml", "a: 1\nv: @project.version@\n").await;
     for (command, expected) in [
         ("promote g/own.yml --key A --dry-run", "adding \"A\" may override"),
-        ("copy g/own.yml --dry-run", "does not mask secret \"monkey\""),
-        ("promote g/own.yml --key monkey", "does not mask secret \"monkey\""),
         ("promote g/maven.yml", "syntax error at line 2"),
         ("promote g/db.yaml", "did you mean db.yml?"),
         ("diff g/db.yaml", "did you mean db.yml?"),
@@ -115,6 +113,36 @@ async fn check_whole_copies(masked: &MaskedCluster) {
     masked.assert_prints("config copy new/g/view.txt --to prod", "--force").await;
     let copy = "config copy dev/g/db.yml new/g/db.yml";
     masked.assert_prints(copy, "pass --overwrite").await;
-    masked.assert_prints(&format!("{copy} --overwrite"), "secret \"db.password\"").await;
+    masked.assert_prints(&format!("{copy} --overwrite --force"), "secret \"db.password\"").await;
     assert_eq!(masked.stored("new/g/db.yml").await, content(STAGING, "dev"));
+}
+
+#[tokio::test]
+async fn secret_that_target_does_not_mask_needs_force() {
+    let masked = MaskedCluster::start().await;
+    let source = "monkey: banana\npassword: hunter2\npool: 1\n";
+    masked.put("tenant=dev&group=g&dataId=own.yml", source).await;
+    masked.put("tenant=prod&group=g&dataId=own.yml", "pool: 9\n").await;
+    let cause = "does not mask secret \"monkey\"";
+    let promote = "config promote dev/g/own.yml --to prod";
+    let copy = "config copy dev/g/own.yml --to prod --overwrite";
+    for command in [format!("{promote} --key monkey"), copy.to_owned()] {
+        for flag in ["--yes", "--dry-run"] {
+            let output = masked.cli("nacos", &format!("{command} {flag}")).await;
+            let text = format!("{}{}", output.stdout, output.stderr);
+            assert!(output.code == Some(1) && text.contains(cause), "{command} {flag}: {text}");
+        }
+    }
+    assert_eq!(masked.stored("prod/g/own.yml").await, "pool: 9\n");
+
+    // The target's built-in rules mask the password.
+    for flags in ["--key monkey --output-file -", "--key pool --key password"] {
+        masked.cli("nacos", &format!("{promote} {flags}")).await.expect_success();
+    }
+    let forced = masked.cli("nacos", &format!("{promote} --key monkey --force")).await;
+    assert!(forced.success && forced.stderr.contains(cause), "{forced:?}");
+    // The target shows this value already.
+    masked.put("tenant=prod&group=g&dataId=own.yml", "monkey: banana\n").await;
+    masked.cli("nacos", copy).await.expect_success();
+    assert_eq!(masked.stored("prod/g/own.yml").await, source);
 }

@@ -26,7 +26,7 @@ import { can } from "../../permissions.ts";
 import { href, namespace, navigate, queryParam, updateQuery } from "../../router.ts";
 import { qualifiedName, selection } from "../../selection.ts";
 import { hasQuorum } from "../../status.ts";
-import { SecretWarning } from "./key_changes.tsx";
+import { SecretWarning, unmaskedKeys } from "./key_changes.tsx";
 import { viewConfig } from "./live_config.ts";
 import { isValidNote, NoteField } from "./note_field.tsx";
 import { MAX_RENDERED_ROWS, pairName, type PlannedChange, PlannedChanges, PlannedDiff } from "./planned_changes.tsx";
@@ -140,9 +140,10 @@ function CloneDialog({ to, onChanged, onClose, ...props }: CloneProps): JSX.Elem
   const names = { n: configs.length, name: configs[0] ? pairName(configs[0]) : "", namespace: namespaceName(to) };
   const updated = configs.filter((it) => it.target !== undefined);
   const overwrites = updated.length > 0;
-  const plan = usePublishPlan(configs, { canStage: overwrites, updated, writes: () => cloneWrites(configs) });
-  const [shown, setShown] = useState(updated[0] ?? configs[0]);
   const secrets = useQuery((signal) => mapLimited(configs, (it) => findSecrets(it, signal)), []).data;
+  const mistakes = secrets?.flatMap((it) => unmaskedKeys(it)).join() ?? "";
+  const plan = usePublishPlan(configs, { canStage: overwrites, updated, writes: () => cloneWrites(configs), mistakes });
+  const [shown, setShown] = useState(updated[0] ?? configs[0]);
   const detail = (it: Difference) => {
     const found = secrets?.[configs.indexOf(it)];
     return (

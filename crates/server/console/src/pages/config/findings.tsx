@@ -76,7 +76,7 @@ interface FindingsProps {
   changes: PlannedConfig[];
   /** Whether each finding names its config. By default it does if there are several. */
   hasNames?: boolean;
-  /** The state of the checkbox that accepts the mistakes. It is absent if that would not help. */
+  /** The state of the checkbox that accepts the mistakes. It is absent if there are none, or that would not help. */
   force?: { isChecked: boolean; onChange: (isChecked: boolean) => void } | undefined;
 }
 
@@ -101,7 +101,7 @@ export function Findings({ changes, hasNames = changes.length > 1, force }: Find
     <>
       {list(false)}
       {list(true)}
-      {force && changes.some(hasMistake) && <Checkbox label={t("acceptMistakes")} {...force} />}
+      {force && <Checkbox label={t("acceptMistakes")} {...force} />}
     </>
   );
 }

@@ -112,6 +112,7 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
   const overwritten = changes.length - created;
   const mistakes = mistakesId(changes);
   const isAccepted = mistakes === "" || accepted === mistakes;
+  const force = { isChecked: isAccepted, onChange: (isChecked: boolean) => setAccepted(isChecked ? mistakes : "") };
   const refusals = preview ? describeRefusals(preview.plan) : [];
   const isPossible = changes.length > 0 && refusals.length === 0 && !query.isLoading;
   const rows = preview ? toRows(preview) : [];
@@ -178,11 +179,7 @@ export function ImportDialog({ namespace, onClose }: { namespace: string; onClos
           />
           <ServerWarnings warnings={preview.plan.warnings} />
           <Lines tone="bad" lines={refusals} />
-          <Findings
-            changes={changes}
-            hasNames
-            force={{ isChecked: isAccepted, onChange: (isChecked) => setAccepted(isChecked ? mistakes : "") }}
-          />
+          <Findings changes={changes} hasNames force={mistakes === "" ? undefined : force} />
         </>
       )}
       <NoteField note={note} onInput={setNote} />

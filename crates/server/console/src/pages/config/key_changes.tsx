@@ -11,13 +11,17 @@ import { formatList, t } from "../../i18n.ts";
 const KINDS = ["changed", "removed", "added"] as const;
 const TONES = { added: "good", changed: "warn", removed: "bad" } as const;
 
+/** Returns the secrets that the target would show to users with masked read permission. */
+export const unmaskedKeys = (changes: KeyChange[] = []): string[] =>
+  changes.filter((it) => it.risks.includes("unmasked")).map((it) => it.key);
+
 /** Names the secrets that the changes replace, remove, copy or expose. */
 export function SecretWarning({ changes }: { changes: KeyChange[] }): JSX.Element | null {
   const lines = KINDS.flatMap((kind) => {
     const keys = changes.filter((it) => it.isSecret && it.kind === kind).map((it) => it.key);
     return keys.length === 0 ? [] : [<div key={kind}>{t(`secretKeys_${kind}`, { list: formatList(keys) })}</div>];
   });
-  const unmasked = changes.filter((it) => it.risks.includes("unmasked")).map((it) => it.key);
+  const unmasked = unmaskedKeys(changes);
   if (unmasked.length > 0) {
     lines.push(<div key="unmasked">{t("secretKeysUnmasked", { list: formatList(unmasked) })}</div>);
   }

@@ -21,7 +21,7 @@ import { useQuery } from "../../hooks/query.ts";
 import { t } from "../../i18n.ts";
 import { useCan } from "../../permissions.ts";
 import { hasQuorum } from "../../status.ts";
-import { KeyChanges, SecretWarning } from "./key_changes.tsx";
+import { KeyChanges, SecretWarning, unmaskedKeys } from "./key_changes.tsx";
 import { saveFile } from "./links.ts";
 import { TextDiffView } from "./masked_diff.tsx";
 import { isValidNote, NoteField } from "./note_field.tsx";
@@ -100,6 +100,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     async (signal) => (keys.length > 0 ? planPromotion(source, target, { keys, reveal }, signal) : initial.data),
     [initial.data, chosen],
   );
+  const promoted = preview.data?.changes.filter((it) => chosen.has(it.key)) ?? selected;
   const isNew = initial.data?.targetMd5 === null;
   const loadWrites = async () => {
     const result = await planPromotion(source, target, { keys, reveal, withContent: true });
@@ -110,6 +111,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     canStage: !isNew && !isPolicyKey(target),
     writes: () => (keys.length > 0 ? loadWrites() : []),
     edition: preview.data,
+    mistakes: unmaskedKeys(promoted).join(),
   });
   const names = { name: pairName({ id, sourceId: source.id }), namespace: namespaceName(to) };
   const toggle = (key: string) =>
@@ -169,7 +171,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
             </button>
           </p>
           <KeyChanges changes={changes} selected={new Set(keys)} onToggle={toggle} />
-          <SecretWarning changes={preview.data?.changes.filter((it) => chosen.has(it.key)) ?? selected} />
+          <SecretWarning changes={promoted} />
         </>
       )}
       {!isNameRejected && (

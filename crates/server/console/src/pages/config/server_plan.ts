@@ -3,7 +3,7 @@
 import { useRef, useState } from "preact/hooks";
 
 import type { ConfigWrite } from "../../api/configs.ts";
-import { type Plan, planChanges } from "../../api/plan.ts";
+import { type Plan, planChanges, type PlannedConfig } from "../../api/plan.ts";
 import { useQuery } from "../../hooks/query.ts";
 import { explainFinding, mistakesId } from "./findings.tsx";
 
@@ -18,6 +18,8 @@ export interface PlanSource {
   diffs?: "all" | undefined;
   /** Allows a change to the policy to end a freeze. */
   endFreeze?: true | undefined;
+  /** Identifies the mistakes that the dialog finds and shows itself. It is empty if there are none. */
+  mistakes?: string;
 }
 
 export interface ServerPlan {
@@ -25,7 +27,8 @@ export interface ServerPlan {
   shown: Plan | undefined;
   error: unknown;
   refetch: () => void;
-  force: { isChecked: boolean; onChange: (isChecked: boolean) => void };
+  /** The state of the checkbox that accepts the mistakes, if there are any. */
+  force: { isChecked: boolean; onChange: (isChecked: boolean) => void } | undefined;
   /** Whether the plan is current, and the user has accepted its mistakes. */
   isReady: boolean;
   /**
@@ -53,20 +56,22 @@ export function useServerPlan(source: PlanSource): ServerPlan {
     [edition],
   );
   if (data !== undefined) shown.current = data.plan;
-  const mistakes = mistakesId(shown.current?.changes);
+  const identify = (changes: PlannedConfig[] = []) => mistakesId(changes) + (source.mistakes ?? "");
+  const mistakes = identify(shown.current?.changes);
+  const accept = (isChecked: boolean) => setAccepted(isChecked ? mistakes : "");
   const isCurrent = data !== undefined && data.edition === edition && !isLoading && error === undefined;
   return {
     shown: shown.current,
     error,
     refetch,
-    force: { isChecked: accepted === mistakes, onChange: (isChecked) => setAccepted(isChecked ? mistakes : "") },
+    force: mistakes === "" ? undefined : { isChecked: accepted === mistakes, onChange: accept },
     isReady: isCurrent && (mistakes === "" || accepted === mistakes),
     async confirm(writes) {
       if (data?.plan !== undefined && hasSameContents(writes, data.writes)) return data.plan.expected;
       // The editor can report the last keystrokes after the click.
       const { changes, expected } = await planChanges(writes, source);
       const mistake = changes.flatMap((it) => it.findings).find((it) => it.isMistake);
-      if (mistake !== undefined && mistakesId(changes) !== accepted) throw new Error(explainFinding(mistake));
+      if (mistake !== undefined && identify(changes) !== accepted) throw new Error(explainFinding(mistake));
       return data?.plan?.expected ?? expected;
     },
   };

@@ -14,7 +14,7 @@ use quorate::api::native_types::promotion::PromotionRequest;
 use quorate::codec::shell;
 use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate::domain::config::promotion::plan::{
-    KeyChangeKind, KeyRisk, KeySelection, PromotionObstacle, PromotionPlan,
+    KeyChange, KeyChangeKind, KeyRisk, KeySelection, PromotionObstacle, PromotionPlan,
 };
 use serde_json::json;
 
@@ -25,6 +25,7 @@ use super::{publishing, secret_files};
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
+use crate::cli::safe_changes::submit::findings::CommandMistake;
 use crate::cli::safe_changes::submit::plan::AtomicPlan;
 use crate::cli::safe_changes::submit::report::add_json_fields;
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
@@ -92,6 +93,7 @@ impl SourceTargetArgs {
         ctx: &CommandContext,
         to: &ResourceName,
         mut plan: AtomicPlan,
+        mistakes: Vec<CommandMistake>,
         summary: String,
         diff: &str,
     ) -> Result<CommandOutput> {
@@ -114,6 +116,7 @@ impl SourceTargetArgs {
             flags: self.rollout.clone(),
             is_dry_run: self.dry_run,
             force: self.force,
+            mistakes,
             counts_listeners: self.dry_run,
             open,
             question: asks.then(|| Question::yes_or_no(preview, format!("publish {to}"))),
@@ -142,8 +145,14 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
              Nothing was changed"
         );
     }
-    for change in plan.changes.iter().filter(|it| it.is_selected) {
-        change.risks.iter().for_each(|risk| print_error(&report::warning(&change.key, *risk)));
+    let selected = plan.changes.iter().filter(|it| it.is_selected);
+    for change in selected.clone() {
+        // An unmasked secret stops a publish, but no user of the target reads a file.
+        let is_warning =
+            |risk: &&KeyRisk| **risk != KeyRisk::Unmasked || args.output_file.is_some();
+        for risk in change.risks.iter().filter(is_warning) {
+            print_error(&format!("warning: {}", report::risk(&change.key, *risk)));
+        }
     }
     plan.warnings.iter().for_each(|it| print_error(&format!("warning: {it}")));
     if let Some(file) = &args.output_file {
@@ -172,8 +181,22 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         change.map(|it| AtomicPlan::single(it, plan.content.is_none())).unwrap_or_default();
     let diff =
         plan.diff.as_ref().map(|it| render(it, &to.to_string(), "promoted")).unwrap_or_default();
-    let output = args.common.submit(ctx, &to, change, summary, &diff).await?;
+    let mistakes = unmasked_secrets(&to, selected);
+    let output = args.common.submit(ctx, &to, change, mistakes, summary, &diff).await?;
     add_json_fields(ctx, output, json!({"keys": plan.changes}))
+}
+
+/// Returns a mistake for each secret that the target would show. Only a rotation could undo that.
+fn unmasked_secrets<'a>(
+    to: &ResourceName,
+    changes: impl Iterator<Item = &'a KeyChange>,
+) -> Vec<CommandMistake> {
+    let mistake = |change: &KeyChange| CommandMistake {
+        name: to.clone(),
+        cause: report::risk(&change.key, KeyRisk::Unmasked),
+        advice: "To publish it unmasked, pass --force".to_owned(),
+    };
+    changes.filter(|it| it.risks.contains(&KeyRisk::Unmasked)).map(mistake).collect()
 }
 
 /// Fails if the target namespace has the source's counterpart under another name than `to`.
@@ -241,10 +264,8 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
     }
     let change = publish(&to, content, &metadata, &target);
     if is_up_to_date(content, &metadata, &target) {
-        return args
-            .common
-            .submit(ctx, &to, AtomicPlan::single(change, true), String::new(), "")
-            .await;
+        let unchanged = AtomicPlan::single(change, true);
+        return args.common.submit(ctx, &to, unchanged, Vec::new(), String::new(), "").await;
     }
     if target.content().is_some() && !args.overwrite {
         let message = format!(
@@ -262,7 +283,9 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
         let after = StoredSide { name: &from, label: &from.to_string(), version: "current" };
         diff = ctx.stored_diff(before, after).await?;
     }
-    args.common.submit(ctx, &to, AtomicPlan::single(change, false), String::new(), &diff).await
+    let mistakes = unmasked_secrets(&to, plan.changes.iter());
+    let change = AtomicPlan::single(change, false);
+    args.common.submit(ctx, &to, change, mistakes, String::new(), &diff).await
 }
 
 fn warn_about_secrets(plan: &PromotionPlan) {
@@ -276,8 +299,5 @@ fn warn_about_secrets(plan: &PromotionPlan) {
             KeyChangeKind::Removed => "removes the target's",
         };
         print_error(&format!("warning: the copy {effect} secret {:?}", change.key));
-        if change.risks.contains(&KeyRisk::Unmasked) {
-            print_error(&report::warning(&change.key, KeyRisk::Unmasked));
-        }
     }
 }

@@ -38,15 +38,14 @@ pub(super) fn changes(changes: &[KeyChange]) -> String {
     text
 }
 
-pub(super) fn warning(key: &str, risk: KeyRisk) -> String {
+pub(super) fn risk(key: &str, risk: KeyRisk) -> String {
     match risk {
         KeyRisk::Overrides => format!(
-            "warning: adding {key:?} may override a value that the target has in another profile \
-             or spelling"
+            "adding {key:?} may override a value that the target has in another profile or spelling"
         ),
         KeyRisk::Unmasked => format!(
-            "warning: the target does not mask secret {key:?}, so users with masked read \
-             permission would see it. Add the key to the target's QUORATE/secrets.json"
+            "the target does not mask secret {key:?}, so users with masked read permission would \
+             see it. Add the key to the target's QUORATE/secrets.json"
         ),
     }
 }

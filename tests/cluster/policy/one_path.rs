@@ -10,6 +10,7 @@ mod conditions;
 mod dry_run_api;
 mod fixture;
 mod mistakes;
+mod pending_rollouts;
 mod printed_commands;
 mod rollback_plan;
 pub(crate) mod shell;

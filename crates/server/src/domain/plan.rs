@@ -37,7 +37,7 @@ use crate::domain::config::{resolve_type, stored_metadata};
 use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::error::OperationError;
 use crate::domain::rollout::actions::ActionContext;
-use crate::domain::rollout::open;
+use crate::domain::rollout::open::{self, OpenChange};
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query::metadata_changes;
 use crate::platform::work_queue::{LARGE_MEMORY, WORK_QUEUE, WorkClass};
@@ -116,11 +116,15 @@ pub struct PlannedConfig {
 
 /// A rollout that has locked a config or, if it is pending, that a write would end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BlockingRollout {
     pub id: u64,
     #[cfg_attr(test, schemars(with = "String", extend("enum" = ["pending", "running", "paused"])))]
     pub state: RolloutState,
+    /// True if the rollout is pending and needs no further approval, so that it starts by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub will_start: bool,
 }
 
 /// The listeners of a config on all nodes that responded.
@@ -272,7 +276,8 @@ impl<'a> Planner<'a> {
         for namespace in namespaces.into_iter().filter_map(|id| NamespaceId::parse(id).ok()) {
             for change in open::changes(context, Some(&namespace)) {
                 let Some(config) = by_key.get_mut(&change.key) else { continue };
-                config.rollouts.push(BlockingRollout { id: change.rollout, state: change.state });
+                let OpenChange { rollout: id, state, will_start, .. } = change;
+                config.rollouts.push(BlockingRollout { id, state, will_start });
             }
         }
     }

@@ -41,13 +41,17 @@ pub(crate) fn required_approvals(state: &State, rollout: &Rollout) -> u32 {
     needed_approvals(state, rollout, by_policy)
 }
 
+/// Returns whether a pending rollout has all approvals that it needs, which may be none.
+pub(super) fn is_approved(state: &State, rollout: &Rollout) -> bool {
+    counted_approvals(state, rollout).len() >= required_approvals(state, rollout) as usize
+}
+
 /// Decides whether a pending rollout starts now.
 pub(crate) fn start_decision(node: &Node, state: &State, rollout: &Rollout) -> StartDecision {
-    let required = required_approvals(state, rollout) as usize;
     let conditions = StartConditions {
         not_before: rollout.not_before,
         not_after: rollout.not_after,
-        is_approved: counted_approvals(state, rollout).len() >= required,
+        is_approved: is_approved(state, rollout),
         is_staged: rollout.strategy.is_staged(),
         active: active_in(state, &rollout.namespace),
     };

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::access::is_author_removed;
 use super::actions::{ActionContext, RolloutAction};
-use super::decision_context::changed_key;
+use super::decision_context::{changed_key, is_approved};
 use super::error::RolloutError;
 use super::progress::RolloutState;
 use super::query::{self, ChangeVersions};
@@ -27,6 +27,8 @@ pub(crate) struct OpenChange {
     pub(crate) rollout: u64,
     pub(crate) state: RolloutState,
     pub(crate) may_abort: bool,
+    /// Whether the rollout is pending, and needs no further approval.
+    pub(crate) will_start: bool,
 }
 
 /// Iterates over the open rollouts that can still publish their changes. A pending one cannot if
@@ -66,6 +68,8 @@ pub(crate) fn changes(
     for rollout in open_rollouts(state, namespace.map(NamespaceId::as_str)) {
         let idle = idle_changes(state, &rollout);
         let may_abort = context.is_permitted(RolloutAction::Abort, &rollout);
+        let will_start =
+            rollout.progress.state == RolloutState::Pending && is_approved(state, &rollout);
         let changes = rollout.keys().into_iter().zip(&rollout.changes).enumerate();
         for (index, (key, change)) in changes.filter(|(_, (key, _))| caller.can_list_masked(key)) {
             // The omission confirms a guess of the content, so it needs permission to read.
@@ -74,7 +78,14 @@ pub(crate) fn changes(
             }
             let operation = change.operation;
             let state = rollout.progress.state;
-            found.push(OpenChange { key, operation, rollout: rollout.id, state, may_abort });
+            found.push(OpenChange {
+                key,
+                operation,
+                rollout: rollout.id,
+                state,
+                may_abort,
+                will_start,
+            });
         }
     }
     found

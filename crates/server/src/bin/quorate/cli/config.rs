@@ -131,8 +131,8 @@ impl ApiCommand for ConfigCommand {
                 return publishing::set(ctx, args, assignments).await;
             }
             Self::Create(args) => return args.perform(ctx, PublishMode::Create).await,
-            Self::Delete { names, rollout, dry_run, .. } => {
-                return delete(ctx, &names, rollout, dry_run).await;
+            Self::Delete { names, rollout, dry_run, force, .. } => {
+                return delete(ctx, &names, rollout, dry_run, force).await;
             }
             Self::Edit { config, yes, force, approval, .. } => {
                 let flags = EditFlags { is_confirmed: yes, force, approval };
@@ -232,6 +232,7 @@ async fn delete(
     names: &[String],
     flags: RolloutFlags,
     is_dry_run: bool,
+    force: bool,
 ) -> Result<CommandOutput> {
     let names = names.iter().map(|name| ctx.name(name)).collect::<Result<Vec<_>, _>>()?;
     ensure!(
@@ -254,7 +255,7 @@ async fn delete(
         open = OpenRollouts::load(ctx).await?.within(|name, _| names.contains(name));
     }
     let undo = UndoOutput::StandardError;
-    let submission = Submission { flags, is_dry_run, open, undo, ..Submission::default() };
+    let submission = Submission { flags, is_dry_run, force, open, undo, ..Submission::default() };
     let result = match submit(ctx, &mut AtomicPlan::new(changes), submission).await? {
         Submitted::Requested(requested) => return Ok(requested.output),
         Submitted::Rehearsed(verdict) => {

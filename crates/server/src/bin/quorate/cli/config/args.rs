@@ -71,6 +71,9 @@ pub(in crate::cli) enum ConfigCommand {
         /// Accepted for consistency with other commands; this one never asks for confirmation
         #[arg(long, short)]
         yes: bool,
+        /// Delete despite the effect on a pending rollout
+        #[arg(long)]
+        force: bool,
         /// List the configurations and their use without deleting them
         #[arg(long)]
         dry_run: bool,

@@ -5,9 +5,11 @@
 //! - [`plan`], [`report`]: the input and the result.
 //! - [`request`]: sends one batch. [`rehearsal`]: collects the server's verdict on all of them.
 //! - [`findings`], [`plan_text`]: the mistakes, warnings and diffs in the server's plan.
+//! - [`pending_rollouts`]: the effects of a direct write on them.
 //! - [`rejection`]: adds the next step to an error, by its code.
 
 pub(in crate::cli) mod findings;
+mod pending_rollouts;
 pub(in crate::cli) mod plan;
 pub(in crate::cli) mod plan_text;
 pub(in crate::cli) mod rehearsal;
@@ -221,6 +223,13 @@ impl Submission {
         let is_accepted = self.force || self.question.is_some();
         for mistake in &self.mistakes {
             findings.add(mistake, is_accepted);
+        }
+        if verdict.refusals.is_empty() && !self.flags.is_requested() {
+            // After a preview, the job that writes has other credentials, and may have other flags.
+            let is_preview = verdict.plan.refusals.iter().any(|it| it.status == 403);
+            let may_end =
+                is_preview || ctx.emergency.is_some() || !plan.protects_pending_rollouts();
+            pending_rollouts::add_ended(&mut findings, ctx, verdict, is_accepted || may_end);
         }
         findings
     }

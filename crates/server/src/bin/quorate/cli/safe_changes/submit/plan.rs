@@ -51,6 +51,12 @@ pub(in crate::cli) trait ChangePlan {
         true
     }
 
+    /// Returns whether the command needs `--force` to end a pending rollout that would start by
+    /// itself. Otherwise it only warns, as for an undo, which is urgent.
+    fn protects_pending_rollouts(&self) -> bool {
+        false
+    }
+
     /// Returns the text that starts the output if the changes become a rollout.
     fn preamble(&self) -> &str {
         ""
@@ -197,6 +203,10 @@ impl ChangePlan for AtomicPlan {
 
     fn source(&self, _name: &ResourceName) -> Option<String> {
         self.file.clone().filter(|file| file != "-")
+    }
+
+    fn protects_pending_rollouts(&self) -> bool {
+        true
     }
 
     async fn expect_deletions(

@@ -7,7 +7,6 @@ use anyhow::Result;
 use quorate::api::native_types::plan::{PlanRefusal, PlanReport};
 use quorate::api::native_types::rollout::RolloutView;
 use quorate::codec::form::encoded;
-use quorate::domain::rollout::progress::RolloutState;
 use serde_json::json;
 
 use super::plan::{BuildingRoute, PlannedBatch};
@@ -116,7 +115,6 @@ impl Rehearsal<'_> {
         if refusals.is_empty() && !request.creates_rollout() {
             let accepted = Accepted::Result(Box::new(result));
             verdict.notes.extend(accepted.notes(request.batch, self.flags, true));
-            verdict.notes.extend(pending_warnings(&plan, self.flags, &verdict.aborted));
         }
         verdict.add_plan(plan);
         Ok(refusals)
@@ -210,19 +208,6 @@ fn refusal_of(plan: &PlanReport, found: &PlanRefusal) -> Refusal {
         details.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
     let error = ServerError { status, message, code, details: details.join("&"), change };
     Refusal { name: config.map(|it| ResourceName::from(&it.name)), error }
-}
-
-/// Names the pending rollouts that a direct write would end.
-fn pending_warnings(
-    plan: &PlanReport,
-    flags: &RolloutFlags,
-    aborted: &BTreeSet<u64>,
-) -> Vec<String> {
-    let all = plan.changes.iter().flat_map(|it| &it.rollouts);
-    let pending = all.filter(|it| it.state == RolloutState::Pending && !flags.is_requested());
-    let ids: BTreeSet<_> = pending.map(|it| it.id).collect();
-    let warning = |id| format!("warning: pending rollout {id} would end as conflicted");
-    ids.difference(aborted).map(warning).collect()
 }
 
 /// Returns a rollout, or fails as its revert would. Changes nothing.

@@ -336,7 +336,7 @@ async fn policy_removal_names_rollouts_to_its_author_and_reviewer() {
     let pending = submit(&dev.user("ada", "rw").await, "app").await;
     let expected = format!("rollout {pending} no longer needs approval");
     let is_named = |lines: Vec<String>| lines.iter().any(|line| line.contains(&expected));
-    let removal = "config delete dev/QUORATE/policy.json --emergency test";
+    let removal = "config delete dev/QUORATE/policy.json --emergency test --force";
     assert!(is_named(dev.run(&format!("{removal} --dry-run")).await));
 
     let change =

@@ -92,6 +92,19 @@ test("every way to remove or loosen a policy names the request that would start"
   await close();
 });
 
+test("an emergency that would start an unapproved request needs Publish anyway", async () => {
+  await prepare("bypassed");
+  const { page, close } = await world.enter(policyUrl("bypassed"));
+  const form = await reviewEdit(page, "policy.json", LOOSE);
+  await button(form, "Request approval").click({ trial: true });
+  await form.getByRole("radio", { name: /^Emergency/ }).check();
+  await field(form, "Reason for the emergency").fill("migration");
+  assert.ok(await button(form, "Publish as emergency").isDisabled());
+  await form.getByRole("checkbox", { name: "Publish anyway" }).check();
+  await submit(form, "Publish as emergency");
+  await close();
+});
+
 test("a stricter policy has no warning", async () => {
   await prepare("stricter");
   const { page, close } = await world.enter(policyUrl("stricter"));

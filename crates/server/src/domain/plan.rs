@@ -19,6 +19,7 @@ use quorate_core::command::{Cause, ChangeItem};
 use quorate_core::key::{GroupKey, NamespaceId};
 use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::gray::GrayReleases;
+use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,7 @@ use crate::domain::config::{resolve_type, stored_metadata};
 use crate::domain::operation::config_name::ConfigName;
 use crate::domain::operation::error::OperationError;
 use crate::domain::rollout::actions::ActionContext;
+use crate::domain::rollout::affected::unapproved_starts;
 use crate::domain::rollout::open::{self, OpenChange};
 use crate::domain::rollout::progress::RolloutState;
 use crate::domain::rollout::query::metadata_changes;
@@ -99,6 +101,11 @@ pub struct PlannedConfig {
     pub findings: Vec<Finding>,
     /// The open rollouts that change this config too.
     pub rollouts: Vec<BlockingRollout>,
+    /// For a policy, the IDs of the pending rollouts that would start without the approvals that they
+    /// lack. Null stands for one that the caller cannot see. Omitted if there are none, and in a
+    /// rollback.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unapproved_rollouts: Vec<Option<u64>>,
     /// The names of the active gray releases. They stay active, unless the config is deleted.
     pub gray_releases: Vec<String>,
     /// In a rollback, the gray releases that the undone deletion withdrew. They become active again,
@@ -244,6 +251,7 @@ impl<'a> Planner<'a> {
             if self.may_read(key) { restarted_releases(&self.state, item) } else { Vec::new() };
         PlannedConfig {
             name: key.into(),
+            unapproved_rollouts: self.unapproved_rollouts(item),
             action,
             changed_metadata,
             gray_releases: releases.map(|it| it.name.to_string()).collect(),
@@ -251,6 +259,15 @@ impl<'a> Planner<'a> {
             history_id: undone_entry(item),
             ..PlannedConfig::default()
         }
+    }
+
+    fn unapproved_rollouts(&self, item: &ChangeItem) -> Vec<Option<u64>> {
+        let key = item.key();
+        // The result depends on the names of configs, so only a caller who may make the change gets it.
+        if !is_policy_key(key) || !self.caller.can_write(key) || undone_entry(item).is_some() {
+            return Vec::new();
+        }
+        unapproved_starts(&self.state, self.caller, item, self.node.date().0)
     }
 
     /// Counts the listeners of all configs with one query per node.

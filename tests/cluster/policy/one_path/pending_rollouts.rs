@@ -77,3 +77,34 @@ async fn write_only_warns_until_rollout_is_approved() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn policy_change_that_would_start_unapproved_rollout_needs_force() {
+    let site = Site::start().await;
+    let publish = |rule: &str| {
+        format!(r#"echo '{{"rules": [{rule}]}}' | quorate config publish $NS/QUORATE/policy.json"#)
+    };
+    let lines = [
+        publish(r#"{"group": "OTHER", "approvals": 1}"#),
+        "quorate config delete $NS/QUORATE/policy.json".to_owned(),
+    ];
+    check_all(lines, async |line| {
+        let case = site.case().await;
+        Condition::Approval.impose(&case).await;
+        let id = case.admin.request(&json!({"changes": [case.change(APP, "pool: 2")]})).await;
+        // The rollout still has to wait after each of these.
+        for approvals in [2, 1] {
+            let line = publish(&format!(r#"{{"approvals": {approvals}}}"#));
+            case.run(&site.admin, &format!("{line} --emergency INC-1")).await.assert_succeeds();
+        }
+        case.run(&site.admin, &format!("{line} --request-approval")).await.assert_succeeds();
+
+        let direct = format!("{line} --emergency INC-1");
+        let abort = format!("quorate rollout abort {id}");
+        let texts = ["would start without the approvals", abort.as_str(), "--force"];
+        case.assert_rejected(&site.admin, &direct, &texts).await;
+        case.run(&site.admin, &format!("{direct} --force")).await.assert_succeeds();
+        case.admin.wait_for_state(id, "completed").await;
+    })
+    .await;
+}

@@ -115,13 +115,38 @@ pub(super) fn by_unfreeze(
     periods: &[FreezePeriod],
 ) -> Vec<String> {
     let warnings = |item: &ChangeItem| {
-        let next = match item {
-            ChangeItem::Publish(publish) => Some(&*publish.content),
-            ChangeItem::Remove(_) => None,
-        };
-        compare_policies(node, caller, item.key().namespace(), next, periods)
+        compare_policies(node, caller, item.key().namespace(), new_content(item), periods)
     };
     items.iter().filter(|item| is_policy_key(item.key())).flat_map(warnings).collect()
+}
+
+fn new_content(item: &ChangeItem) -> Option<&[u8]> {
+    match item {
+        ChangeItem::Publish(publish) => Some(&*publish.content),
+        ChangeItem::Remove(_) => None,
+    }
+}
+
+/// Returns the IDs of the pending rollouts that lack approvals, and that this change of a policy
+/// would let start without them. An ID is `None` if the caller may not see the rollout.
+pub(crate) fn unapproved_starts(
+    state: &State,
+    caller: &Caller,
+    item: &ChangeItem,
+    now_ms: u64,
+) -> Vec<Option<u64>> {
+    let namespace = item.key().namespace();
+    let Some(change) = PolicyChange::new(state, namespace, new_content(item), &[], now_ms) else {
+        return Vec::new();
+    };
+    let mut pending = rollouts_in(state, RolloutPhase::Pending, namespace);
+    pending.retain(|it| change.waives_approvals(it));
+    pending.iter().map(|it| it.is_listed_for(caller).then_some(it.id)).collect()
+}
+
+fn rollouts_in(state: &State, phase: RolloutPhase, namespace: &str) -> Vec<Rollout> {
+    let own = phase.entries(state).filter(|(_, entry)| namespace_of(&entry.value) == namespace);
+    own.filter_map(|(_, entry)| StoredRollout::decode(entry)).map(|it| it.rollout).collect()
 }
 
 /// Returns warnings about the rollouts that are affected if a namespace's policy is replaced with
@@ -143,20 +168,13 @@ fn compare_policies(
     periods: &[FreezePeriod],
 ) -> Vec<String> {
     let state = node.store().snapshot();
-    let before = NamespacePolicy::load(&state, namespace);
-    let after =
-        NamespacePolicy::draft(namespace, next).ending(before.ended_periods()).ending(periods);
-    let change = PolicyChange { state: &state, before, after, now_ms: node.date().0 };
-    // Validation rejects an invalid policy.
-    if change.after.document().is_err() {
+    let Some(change) = PolicyChange::new(&state, namespace, next, periods, node.date().0) else {
         return Vec::new();
-    }
-    let phases = [RolloutPhase::Pending, RolloutPhase::Active];
-    let entries = phases.into_iter().flat_map(|phase| phase.entries(&state));
-    let own = entries.filter(|(_, entry)| namespace_of(&entry.value) == namespace);
+    };
     let mut warnings = Vec::new();
     let mut hidden = 0_usize;
-    for StoredRollout { rollout, .. } in own.filter_map(|(_, entry)| StoredRollout::decode(entry)) {
+    let phases = [RolloutPhase::Pending, RolloutPhase::Active];
+    for rollout in phases.into_iter().flat_map(|phase| rollouts_in(&state, phase, namespace)) {
         let Some(effect) = change.effect_on(&rollout) else { continue };
         if rollout.is_listed_for(caller) {
             warnings.push(format!("after this policy change, rollout {} {effect}", rollout.id));
@@ -181,7 +199,46 @@ struct PolicyChange<'a> {
     now_ms: u64,
 }
 
-impl PolicyChange<'_> {
+impl<'a> PolicyChange<'a> {
+    /// Returns `None` if the next policy is invalid, because validation rejects it.
+    fn new(
+        state: &'a State,
+        namespace: &str,
+        next: Option<&[u8]>,
+        periods: &[FreezePeriod],
+        now_ms: u64,
+    ) -> Option<Self> {
+        let before = NamespacePolicy::load(state, namespace);
+        let after =
+            NamespacePolicy::draft(namespace, next).ending(before.ended_periods()).ending(periods);
+        let is_valid = after.document().is_ok();
+        is_valid.then_some(Self { state, before, after, now_ms })
+    }
+
+    /// Returns whether a pending rollout cannot start under either policy. A rollout of the policy is
+    /// the change itself, or is outdated by it.
+    fn is_outdated(&self, rollout: &Rollout) -> bool {
+        rollout.keys().iter().any(is_policy_key) || key_conflict(self.state, rollout).is_some()
+    }
+
+    /// Returns the numbers of approvals that a pending rollout needs before and after the change.
+    fn required_approvals(&self, rollout: &Rollout) -> [usize; 2] {
+        [&self.before, &self.after].map(|policy| {
+            let required = policy.requirements(&rollout.keys(), self.now_ms);
+            let by_policy = required.map_or(rollout.required_approvals, |it| it.approvals);
+            needed_approvals(self.state, rollout, by_policy) as usize
+        })
+    }
+
+    /// Returns whether a pending rollout that lacks approvals would start, now or when it is due.
+    fn waives_approvals(&self, rollout: &Rollout) -> bool {
+        let [old, new] = self.required_approvals(rollout);
+        (new..old).contains(&counted_approvals(self.state, rollout).len())
+            && !self.is_outdated(rollout)
+            && policy_conflict(&self.after, rollout).is_none()
+            && is_author_permitted(self.state, rollout)
+    }
+
     /// Describes the effect on an open rollout, as the predicate of a sentence about it.
     fn effect_on(&self, rollout: &Rollout) -> Option<String> {
         let keys = rollout.keys();
@@ -197,9 +254,7 @@ impl PolicyChange<'_> {
             let time = if freeze.is_none() { "at once" } else { "earlier" };
             return resumes.then(|| format!("resumes {time}, because a freeze no longer holds it"));
         }
-        // These cannot start under either policy. A rollout of the policy is the change itself, or
-        // is outdated by it.
-        if keys.iter().any(is_policy_key) || key_conflict(self.state, rollout).is_some() {
+        if self.is_outdated(rollout) {
             return None;
         }
         let had_conflict = policy_conflict(&self.before, rollout).is_some();
@@ -208,13 +263,7 @@ impl PolicyChange<'_> {
                 "ends as conflicted when it is due, because it lacks the required strategy";
             return (!had_conflict).then(|| effect.to_owned());
         }
-        let required = |policy: &NamespacePolicy| {
-            let required = policy.requirements(&keys, due_ms);
-            let by_policy = required.map_or(rollout.required_approvals, |it| it.approvals);
-            needed_approvals(self.state, rollout, by_policy) as usize
-        };
-        let old = required(&self.before);
-        let new = required(&self.after);
+        let [old, new] = self.required_approvals(rollout);
         let given = counted_approvals(self.state, rollout).len();
         let mut effects = Vec::new();
         if new < old && given < old {

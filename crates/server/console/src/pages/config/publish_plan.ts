@@ -181,12 +181,12 @@ function listRefusals(plan: Plan | undefined, protection: Protection): ApiError[
 const isFailedPrecondition = (error: ApiError): boolean => isConflict(error) && error.part > 0;
 
 export function usePublishPlan(keys: readonly ConfigKey[], options: PlanOptions = {}): PublishPlan {
-  const server = useServerPlan(options);
+  const [typed, setTyped] = useState<Partial<PlanInput>>({});
+  const server = useServerPlan(options, typed.method === "emergency");
   const unplanned = useQuery(
     async (signal) => (options.writes ? undefined : loadProtection(keys, signal)),
     [keys.map(configDraftKey).join(" ")],
   );
-  const [typed, setTyped] = useState<Partial<PlanInput>>({});
   const [rejected, setRejected] = useState<InvalidField & { typed: Partial<PlanInput> }>();
   const invalid = rejected?.typed === typed ? rejected : undefined;
   const errorAt = (path: RegExp) => (invalid && path.test(invalid.field) ? explainField(invalid) : undefined);

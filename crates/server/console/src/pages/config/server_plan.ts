@@ -42,7 +42,8 @@ export interface ServerPlan {
 const hasSameContents = (a: ConfigWrite[], b: ConfigWrite[]): boolean =>
   a.length === b.length && a.every((it, at) => it.desired?.content === b[at]?.desired?.content);
 
-export function useServerPlan(source: PlanSource): ServerPlan {
+/** Only an emergency can loosen a policy without a reviewer. It is then a mistake to start an unapproved rollout. */
+export function useServerPlan(source: PlanSource, isEmergency: boolean): ServerPlan {
   const { edition } = source;
   const [accepted, setAccepted] = useState("");
   const shown = useRef<Plan | undefined>(undefined);
@@ -56,7 +57,10 @@ export function useServerPlan(source: PlanSource): ServerPlan {
     [edition],
   );
   if (data !== undefined) shown.current = data.plan;
-  const identify = (changes: PlannedConfig[] = []) => mistakesId(changes) + (source.mistakes ?? "");
+  const identify = (changes: PlannedConfig[] = []) =>
+    mistakesId(changes) +
+    (source.mistakes ?? "") +
+    changes.flatMap((it) => (isEmergency ? (it.unapprovedRollouts ?? []).map(String) : [])).join();
   const mistakes = identify(shown.current?.changes);
   const accept = (isChecked: boolean) => setAccepted(isChecked ? mistakes : "");
   const isCurrent = data !== undefined && data.edition === edition && !isLoading && error === undefined;

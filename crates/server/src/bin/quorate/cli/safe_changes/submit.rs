@@ -230,6 +230,7 @@ impl Submission {
             let may_end =
                 is_preview || ctx.emergency.is_some() || !plan.protects_pending_rollouts();
             pending_rollouts::add_ended(&mut findings, ctx, verdict, is_accepted || may_end);
+            pending_rollouts::add_unapproved(&mut findings, ctx, verdict, is_accepted);
         }
         findings
     }

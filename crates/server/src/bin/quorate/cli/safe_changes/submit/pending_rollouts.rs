@@ -33,3 +33,29 @@ pub(super) fn add_ended(
         }
     }
 }
+
+/// Adds the rollouts that a change of the policy would start without the approvals that they lack.
+pub(super) fn add_unapproved(
+    findings: &mut SortedFindings,
+    ctx: &CommandContext,
+    verdict: &Verdict,
+    is_accepted: bool,
+) {
+    for config in &verdict.plan.changes {
+        for id in &config.unapproved_rollouts {
+            let (rollout, step) = match id {
+                Some(id) if verdict.aborted.contains(id) => continue,
+                Some(id) => {
+                    let abort = ctx.command(&format!("rollout abort {id}"));
+                    (format!("rollout {id}"), format!("Abort it with `{abort}`"))
+                }
+                None => ("a rollout that you cannot see".to_owned(), "Have it aborted".to_owned()),
+            };
+            let name = ResourceName::from(&config.name);
+            let cause =
+                format!("{name}: {rollout} would start without the approvals that it lacks");
+            let advice = format!("{step}, or pass --force");
+            findings.add(&CommandMistake { name, cause, advice }, is_accepted);
+        }
+    }
+}

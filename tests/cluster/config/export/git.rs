@@ -64,6 +64,10 @@ async fn secret_is_written_only_where_git_ignores_it() {
     assert_names(&site.fails(EXPORT).await, &["public/G/a.yaml"], &["secrets.yaml", "hunter2"]);
     site.ok("config export ~/backup").await;
     site.ok("config export ~/all.zip").await;
+    site.publish("next.yaml", "pool: 8\n").await;
+    let promote = "config promote G/next.yaml G/a.yaml --all --output-file";
+    assert_names(&site.fails(&format!("{promote} ~/a.yaml")).await, &["--reveal"], &["hunter2"]);
+    site.ok(&format!("{promote} ~/backup/a.yaml")).await;
     site.ok(&format!("{EXPORT} --reveal")).await;
     commit(&site);
     site.ok(EXPORT).await;

@@ -120,3 +120,31 @@ async fn caller_without_read_permission_learns_nothing() {
     assert_names(&output.stderr, &["only masked"], &["kept"]);
     assert_eq!(fs::read_to_string(home.path().join("public/G/db.yaml")).unwrap(), SECRET);
 }
+
+#[tokio::test]
+async fn promotion_adds_no_secret_to_work_tree() {
+    let site = ExportSite::start().await;
+    site.publish("db.yaml", SECRET).await;
+    site.publish("plain.yaml", "pool: 4\n").await;
+    site.publish("next.yaml", "password: hunter3\npool: 8\n").await;
+    site.write("repository/.git/HEAD", "");
+    let promote = |name: &str, key: &str| {
+        format!("config promote G/next.yaml G/{name} --key {key} --output-file ~/repository/{name}")
+    };
+    let error = site.fails(&promote("db.yaml", "pool")).await;
+    assert_names(&error, &["literal secret", "--reveal"], &["hunter"]);
+
+    // The file has the target's password already, but not the source's.
+    site.write("repository/db.yaml", SECRET);
+    assert_names(&site.fails(&promote("db.yaml", "password")).await, &["--reveal"], &[]);
+    for _ in 0..2 {
+        site.ok(&promote("db.yaml", "pool")).await;
+    }
+    assert_eq!(site.read("repository/db.yaml"), format!("{SECRET}pool: 8\n"));
+
+    site.ok(&promote("plain.yaml", "pool")).await;
+    let first_secret = promote("plain.yaml", "password") + " --yes";
+    assert_names(&site.fails(&first_secret).await, &["--reveal"], &[]);
+    site.ok(&format!("{first_secret} --reveal")).await;
+    assert_eq!(site.mode("repository/plain.yaml"), 0o600);
+}

@@ -4,9 +4,7 @@
 pub(in crate::cli) mod args;
 mod report;
 
-use std::fs::File;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -34,11 +32,12 @@ use crate::client::config_metadata::FileMetadata;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::{ResourceName, check_content};
 use crate::client::response::is_not_found;
-use crate::terminal::destination::Destination;
+use crate::terminal::destination::{Destination, cannot_write};
 use crate::terminal::diff::render;
 use crate::terminal::exit_code::CommandOutput;
+use crate::terminal::file_transaction::{self, FileAction, FileChange};
 use crate::terminal::output::{print, print_error};
-use crate::terminal::{screen, text_file};
+use crate::terminal::{screen, text_file, work_tree};
 
 /// A source and a target, with the server's plan for the versions that were read.
 struct ComparedConfigs {
@@ -128,10 +127,10 @@ impl SourceTargetArgs {
 }
 
 pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Result<CommandOutput> {
-    let ComparedConfigs { from, to, source, target, plan } =
-        args.common.compare(ctx, args.selection()).await?;
+    let compared = args.common.compare(ctx, args.selection()).await?;
+    let ComparedConfigs { from, to, source, target, plan } = &compared;
     if args.common.target.is_none() && target.content().is_none() {
-        check_pair(ctx, args, &from, &to).await?;
+        check_pair(ctx, args, from, to).await?;
     }
     if let Some(obstacle) = &plan.obstacle {
         bail!("cannot promote {from} to {to} by key: {obstacle}. {}", report::advice(obstacle));
@@ -147,7 +146,7 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
     }
     let selected = plan.changes.iter().filter(|it| it.is_selected);
     for change in selected.clone() {
-        // An unmasked secret stops a publish, but no user of the target reads a file.
+        // If the result is published, an unmasked secret is a mistake instead.
         let is_warning =
             |risk: &&KeyRisk| **risk != KeyRisk::Unmasked || args.output_file.is_some();
         for risk in change.risks.iter().filter(is_warning) {
@@ -163,9 +162,7 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
             let result = json!({"content": content, "keys": plan.changes});
             return Ok(ctx.format_result(&result, content.to_owned()).into());
         }
-        let has_secret = secret_files::has_secret(ctx, &to, &target, content).await?;
-        let mode = if has_secret { 0o600 } else { 0o666 };
-        write_result(file, mode, content, &target, args.common.yes)?;
+        compared.write_result(ctx, file, content, args.common.yes).await?;
         let file = file.display().to_string();
         let text = format!("{summary}wrote {file}; {to} is unchanged on the server\n");
         return Ok(ctx.format_result(&json!({"file": file, "keys": plan.changes}), text).into());
@@ -176,13 +173,13 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         metadata = source.metadata();
     }
     let content = plan.content.as_deref().or(target.content());
-    let change = content.map(|content| publish(&to, content, &metadata, &target));
+    let change = content.map(|content| publish(to, content, &metadata, target));
     let change =
         change.map(|it| AtomicPlan::single(it, plan.content.is_none())).unwrap_or_default();
     let diff =
         plan.diff.as_ref().map(|it| render(it, &to.to_string(), "promoted")).unwrap_or_default();
-    let mistakes = unmasked_secrets(&to, selected);
-    let output = args.common.submit(ctx, &to, change, mistakes, summary, &diff).await?;
+    let mistakes = unmasked_secrets(to, selected);
+    let output = args.common.submit(ctx, to, change, mistakes, summary, &diff).await?;
     add_json_fields(ctx, output, json!({"keys": plan.changes}))
 }
 
@@ -219,30 +216,60 @@ async fn check_pair(
     )
 }
 
-/// Writes the result of a promotion. It is based on the server's target, so it lacks any other
-/// changes that the file has. `mode` is that of a new file.
-fn write_result(
-    file: &Path,
-    mode: u32,
-    content: &str,
-    target: &CurrentConfig,
-    is_confirmed: bool,
-) -> Result<()> {
-    let local = file.is_file().then(|| text_file::read_unicode_content(file)).transpose()?;
-    let local = local.as_deref().unwrap_or_default();
-    let is_local = |it: &str| it.lines().eq(local.lines());
-    ensure!(
-        is_confirmed
-            || [content, target.content().unwrap_or_default(), ""].into_iter().any(is_local),
-        "{} differs from the target on the server: publish or apply it first, or pass --yes to \
-         overwrite it",
+impl ComparedConfigs {
+    /// Writes the result of a promotion. It is based on the server's target, so it lacks any other
+    /// changes that the file has.
+    async fn write_result(
+        &self,
+        ctx: &CommandContext,
+        path: &Path,
+        content: &str,
+        is_confirmed: bool,
+    ) -> Result<()> {
+        let Self { from, to, source, target, plan } = self;
+        let seen = fs::metadata(path).ok();
+        let local = path.is_file().then(|| text_file::read_unicode_content(path)).transpose()?;
+        let local = local.as_deref().unwrap_or_default();
+        let is_local = |it: &str| it.lines().eq(local.lines());
+        let is_target = is_local(target.content().unwrap_or_default());
+        ensure!(
+            is_confirmed || is_target || is_local(content) || is_local(""),
+            "{} differs from the target on the server: publish or apply it first, or pass --yes to \
+             overwrite it",
+            path.display()
+        );
+        let mut secrets = plan.changes.iter().filter(|it| it.is_selected && it.is_secret);
+        let promotes_secret = secrets.any(|it| it.kind != KeyChangeKind::Removed);
+        // Only the source's rules may know a promoted secret.
+        let has_secret = secret_files::has_secret(ctx, to, target, content).await?
+            || promotes_secret && secret_files::has_secret(ctx, from, source, content).await?;
+        let bytes = text_file::match_line_endings(content, Some(local)).into_bytes();
+        let Destination::File(file) = Destination::of(path)? else {
+            return fs::write(path, bytes).with_context(|| cannot_write(path));
+        };
+        let file = work_tree::resolve(&file);
+        let keeps_secrets = is_local(content) || is_target && !promotes_secret;
+        if has_secret && !keeps_secrets && !ctx.is_revealed {
+            check_is_ignored(&file)?;
+        }
+        // The mode of a file that has a secret already is the user's choice.
+        let is_first_secret = has_secret
+            && (seen.is_none() || !secret_files::has_secret(ctx, to, target, local).await?);
+        let write = if is_first_secret { FileAction::WritePrivate } else { FileAction::Write };
+        file_transaction::commit(&[FileChange { path: file, seen, action: write(bytes) }])
+    }
+}
+
+/// Fails if Git could commit a file that is about to get a secret, or cannot tell.
+fn check_is_ignored(file: &Path) -> Result<()> {
+    let message = format!(
+        "nothing was written, because {} would get a literal secret, and is in a Git work tree. \
+         Have Git ignore the file, or pass --reveal",
         file.display()
     );
-    let content = text_file::match_line_endings(content, Some(local));
-    let opened = File::options().write(true).create(true).truncate(true).mode(mode).open(file);
-    opened
-        .and_then(|mut opened| opened.write_all(content.as_bytes()))
-        .with_context(|| format!("cannot write {}", file.display()))
+    let committable = work_tree::committable(std::iter::once(file));
+    ensure!(committable.with_context(|| message.clone())?.is_empty(), message);
+    Ok(())
 }
 
 pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<CommandOutput> {

@@ -1,5 +1,6 @@
-//! Publishes that wait for listeners while a gray release selects some of them.
+//! Changes that wait for listeners, also while a gray release selects some of them.
 
+use futures_util::future::join_all;
 use quorate_core::content::Md5;
 use serde_json::{Value, json};
 
@@ -30,6 +31,40 @@ async fn listen(cluster: &Cluster, node: usize, content: &str) -> GrpcClient {
     assert_eq!(client.query(&key).await.unwrap().unwrap(), content);
     client.listen(&[(&key, &Md5::compute(content.as_bytes()).to_string())]).await.unwrap();
     client
+}
+
+#[tokio::test]
+async fn wait_fails_after_write_if_listener_misses_change() {
+    let cluster = Cluster::start(1).await;
+    let directory = tempfile::tempdir().unwrap();
+    let mut listener = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
+    let md5 = Md5::compute(b"1").to_string();
+    for name in ["a", "b", "c", "d"] {
+        let key = Key::new(name);
+        cluster.client(0).publish(&key, "1").await.acknowledged();
+        listener.listen(&[(&key, &md5)]).await.unwrap();
+        std::fs::write(directory.path().join(name), "2").unwrap();
+    }
+    let server = format!("http://{}", cluster.client(0).address());
+    let run = async |line: &str| {
+        let line = format!("{line} --wait").replace('~', directory.path().to_str().unwrap());
+        let arguments: Vec<_> = line.split(' ').collect();
+        quorate_with(&arguments, &[("QUORATE_SERVER", &server)], "").await
+    };
+    let cases = [
+        ("config publish G/a ~/a", "received by 0 of 1 clients"),
+        ("config delete G/b", "received by 0 of 1 clients"),
+        ("apply -f ~/c -g G", "received by 0 of 1 clients"),
+        ("apply -f ~/d -g G --json", r#""reached": 0"#),
+    ];
+    // Each command waits for its whole timeout.
+    let outputs = join_all(cases.map(|(line, _)| run(line))).await;
+    for ((line, result), output) in cases.into_iter().zip(outputs) {
+        assert!(output.code == Some(1) && output.stdout.contains(result), "{line}: {output:#?}");
+        assert!(output.stderr.contains("was written at revision"), "{line}: {output:#?}");
+    }
+    assert_eq!(cluster.client(0).read(&Key::new("a")).await.as_deref(), Some("2"));
+    run("config publish G/unheard ~/a").await.expect_success();
 }
 
 #[tokio::test]

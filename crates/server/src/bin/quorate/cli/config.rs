@@ -256,7 +256,7 @@ async fn delete(
     }
     let undo = UndoOutput::StandardError;
     let submission = Submission { flags, is_dry_run, force, open, undo, ..Submission::default() };
-    let result = match submit(ctx, &mut AtomicPlan::new(changes), submission).await? {
+    let written = match submit(ctx, &mut AtomicPlan::new(changes), submission).await? {
         Submitted::Requested(requested) => return Ok(requested.output),
         Submitted::Rehearsed(verdict) => {
             let text = DryRunText {
@@ -276,12 +276,14 @@ async fn delete(
                 .format_result(&result.with_fields(json!({"removed": listed})), text)
                 .into());
         }
-        Submitted::Written(written) => written.result(),
+        Submitted::Written(written) => written,
     };
+    let result = written.result();
     omissions::warn(&result.omissions);
     let revision = plain_text(&result.revision);
-    let text = format!("deleted {} at revision {revision}\n", listed.join(", "));
-    Ok(ctx.format_result(&result, text).into())
+    let delivery = publishing::delivery(&result);
+    let text = format!("deleted {} at revision {revision}{delivery}\n", listed.join(", "));
+    Ok(written.output(ctx.format_result(&result, text)))
 }
 
 /// Prints each change until the process is interrupted.

@@ -126,8 +126,10 @@ impl PublishArgs {
         };
         let submitted = submit(ctx, &mut plan, submission).await?;
         seen_namespaces::note(&name.namespace);
+        let is_written = matches!(submitted, Submitted::Written(_));
         let mut output = report(ctx, &name, &plan.changes, submitted, plan.preview());
-        if let Some(edited) = edited.filter(|_| !dry_run && output.is_success && !ctx.is_json) {
+        let is_done = is_written || !dry_run && output.is_success;
+        if let Some(edited) = edited.filter(|_| is_done && !ctx.is_json) {
             output.text.insert_str(0, &edited.summary(is_rollout));
         }
         Ok(output)
@@ -180,7 +182,7 @@ pub(super) fn report(
             let result = written.result();
             let revision = plain_text(&result.revision);
             let text = format!("{verb} {name} at revision {revision}{}\n", delivery(&result));
-            ctx.format_result(&result, text).into()
+            written.output(ctx.format_result(&result, text))
         }
     }
 }

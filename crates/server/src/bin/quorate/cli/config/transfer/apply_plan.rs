@@ -7,10 +7,11 @@ use quorate::api::native_types::plan::{PlanReport, PlannedAction};
 use quorate::domain::config::omissions::{Omission, OmissionReason};
 use quorate::domain::operation::dubbo::{has_dubbo_name, is_published_by_dubbo};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::base::Conflict;
 use super::input::TransferInput;
-use crate::cli::config::omissions;
+use crate::cli::config::{omissions, publishing};
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::submit::plan_text;
 use crate::cli::safe_changes::submit::report::Written;
@@ -70,6 +71,9 @@ struct ApplyReport<'a> {
     rollouts: &'a [u64],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     omissions: &'a [Omission],
+    /// The delivery that `apply --wait` has observed.
+    #[serde(skip_serializing_if = "Value::is_null")]
+    listeners: Value,
 }
 
 impl ApplyPlan {
@@ -177,17 +181,28 @@ impl ApplyPlan {
     }
 
     pub(super) fn to_json(&self, revisions: &[u64], rollouts: &[u64]) -> String {
+        pretty_json(&self.json_report(revisions, rollouts))
+    }
+
+    fn json_report<'a>(&'a self, revisions: &'a [u64], rollouts: &'a [u64]) -> ApplyReport<'a> {
         let Self { outcomes, omissions, .. } = self;
-        pretty_json(&ApplyReport { outcomes, revisions, rollouts, omissions })
+        ApplyReport { outcomes, revisions, rollouts, omissions, listeners: Value::Null }
     }
 
     pub(super) fn report(&self, ctx: &CommandContext, written: Option<&Written>) -> CommandOutput {
         omissions::warn(&self.omissions);
         let rejected = self.outcomes.get("refused");
-        let is_success = rejected.is_none();
+        let output = |text: String| match written {
+            Some(written) => written.output(text),
+            None => CommandOutput { text, is_success: rejected.is_none() },
+        };
+        // Only `apply` can wait, and it has one batch.
+        let result = written.map(Written::result).unwrap_or_default();
         if ctx.is_json {
             let revisions = written.map(Written::revisions).unwrap_or_default();
-            return CommandOutput { is_success, text: self.to_json(&revisions, &[]) };
+            let listeners = json!(result.listeners);
+            let report = ApplyReport { listeners, ..self.json_report(&revisions, &[]) };
+            return output(pretty_json(&report));
         }
         let summary = match (rejected, written) {
             _ if self.changes.is_empty() => "no changes\n".to_owned(),
@@ -204,6 +219,8 @@ impl ApplyPlan {
         } else {
             ""
         };
-        CommandOutput { is_success, text: format!("{}{warning}{summary}", self.text) }
+        let delivery = publishing::delivery(&result);
+        let delivery = delivery.strip_prefix("; ").map(|it| format!("{it}\n")).unwrap_or_default();
+        output(format!("{}{warning}{summary}{delivery}", self.text))
     }
 }

@@ -18,7 +18,9 @@ use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::{format, wait};
 use crate::client::response::Received;
 use crate::terminal::exit_code::CommandOutput;
-use crate::terminal::output::{escape_control_chars, pluralize, pretty_json, print, print_error};
+use crate::terminal::output::{
+    escape_control_chars, plain_text, pluralize, pretty_json, print, print_error,
+};
 
 /// The outcome of a command's plan.
 pub(in crate::cli) enum Submitted {
@@ -145,6 +147,25 @@ impl Written {
         self.results.first().cloned().unwrap_or_default()
     }
 
+    /// Describes each batch that `--wait` saw some listeners miss. The listeners of an unreachable
+    /// node are unknown, and those of a gray release are not awaited, so neither count.
+    fn missed_deliveries(&self) -> impl Iterator<Item = String> {
+        self.results.iter().filter_map(|result| {
+            let delivery = result.listeners.as_ref().filter(|it| it.reached < it.total)?;
+            Some(format!(
+                "the change was written at revision {}, but only {} of {} received it in time",
+                plain_text(&result.revision),
+                delivery.reached,
+                pluralize(delivery.total, "listener")
+            ))
+        })
+    }
+
+    /// Returns the command's output, which fails if `--wait` has timed out.
+    pub(in crate::cli) fn output(&self, text: String) -> CommandOutput {
+        CommandOutput { text, is_success: self.missed_deliveries().next().is_none() }
+    }
+
     pub(in crate::cli) fn revisions(&self) -> Vec<u64> {
         self.results.iter().filter_map(|result| result.revision).collect()
     }
@@ -251,6 +272,7 @@ pub(super) async fn conclude(
     }
     let written = Written { results, undo };
     ctx.note_written(written.revisions(), flags.wait).await;
+    written.missed_deliveries().for_each(|text| print_error(&text));
     for command in written.undo.iter().filter(|_| undo_output != UndoOutput::Result) {
         undo_output.print(&format!("to undo, run: {command}"));
     }

@@ -110,3 +110,25 @@ async fn rules_that_match_configs_of_the_same_apply_get_no_warning() {
     Cli::check(&output, 0, "schemas[1]");
     assert!(!output.stderr.contains("schemas[0]"), "{output:#?}");
 }
+
+#[tokio::test]
+async fn misspelled_namespace_is_a_mistake_but_similar_one_is_not() {
+    let (_cluster, cli) = start().await;
+    for id in ["prod", "staging", "test2", "demo", "shop-eu"] {
+        cli.ok(&format!("namespace create {id}")).await;
+    }
+    cli.save("a.yaml", "a: 1\n");
+    cli.save("tree/stagging/G/a.yaml", "a: 1\n");
+    cli.fails("config publish -f ~/a.yaml -n prdo", r#"misspelling: use the ID "prod""#).await;
+    cli.fails("config publish -f ~/a.yaml -n shop_eu", r#"use the ID "shop-eu""#).await;
+    cli.fails("apply -f ~/tree", r#"use the ID "staging""#).await;
+    assert!(cli.json("config list").await.as_array().unwrap().is_empty());
+
+    for id in ["test", "test3", "pre", "demob", "shop-us", "prdo --force"] {
+        cli.ok(&format!("config publish -f ~/a.yaml -n {id}")).await;
+    }
+    // A namespace that has configurations or has been created is meant as it is.
+    cli.ok("config publish b.yaml ~/a.yaml -n prdo").await;
+    cli.ok("namespace create stagging").await;
+    cli.ok("apply -f ~/tree").await;
+}

@@ -18,6 +18,7 @@ use crate::auth::permissions::RULES_GROUP;
 use crate::auth::{Action, Caller};
 use crate::document::findings::ContentWarning;
 use crate::document::pitfall::Pitfall;
+use crate::domain::clients::spelling;
 use crate::domain::config::dry_run::unmatched_rules;
 use crate::domain::config::masking::write_check::is_client_encrypted;
 use crate::domain::config::propose::with_current_policies;
@@ -54,7 +55,7 @@ pub struct Finding {
 
 impl Finding {
     pub const SYNTAX_ERROR: &str = "syntax_error";
-    /// The namespace does not exist, and its ID is another namespace's name.
+    /// The namespace does not exist, and its ID is another namespace's name or misspelled ID.
     pub const DISPLAY_NAME: &str = "display_name";
     /// The change starts a group whose name is a namespace's ID.
     pub const GROUP_IS_NAMESPACE: &str = "group_is_namespace";
@@ -149,7 +150,14 @@ impl<'a> Inspector<'a> {
         let named: Vec<_> = named.map(|(id, _)| format!("{id:?}")).collect();
         let advice = match names.keys().find(|id| id.to_lowercase() == lowercase) {
             Some(id) => format!("IDs are case-sensitive: use the ID {id:?}"),
-            None if named.is_empty() => return None,
+            None if named.is_empty() => {
+                // `testb` beside `test` is a sibling more often than a typo.
+                let is_sibling = |id: &str| given.starts_with(id) || id.starts_with(given);
+                let (id, _) = names
+                    .iter()
+                    .find(|(id, name)| spelling::means(given, id, name) && !is_sibling(id))?;
+                format!("It looks like a misspelling: use the ID {id:?}")
+            }
             None => format!("{given:?} is a display name: use the ID {}", named.join(" or ")),
         };
         let text = format!("namespace {given:?} has not been created. {advice}");

@@ -132,3 +132,28 @@ async fn misspelled_namespace_is_a_mistake_but_similar_one_is_not() {
     cli.ok("namespace create stagging").await;
     cli.ok("apply -f ~/tree").await;
 }
+
+#[tokio::test]
+async fn policy_part_that_cannot_protect_is_a_mistake_when_it_is_added() {
+    let (_cluster, cli) = start().await;
+    let shadowed = r#"{"group": "*"}, {"group": "pay", "freeze": true}"#;
+    let rules = |rules: &str| format!(r#"{{"rules": [{rules}]}}"#);
+    let freeze = |year: u32| {
+        format!(r#"{{"rules": [{{}}], "freezes": [{{"until": "{year}-01-01T00:00:00Z"}}]}}"#)
+    };
+    let publish = async |namespace: &str, policy: &str| {
+        cli.run(&format!("config publish {namespace}/QUORATE/policy.json"), policy).await
+    };
+    Cli::check(&publish("a", &rules(shadowed)).await, 1, "rules[1] never applies");
+    Cli::check(&publish("a", &freeze(2999)).await, 1, "the freezes have no effect");
+    assert!(cli.json("config list").await.as_array().unwrap().is_empty());
+
+    // Neither policy lacks a protection that it states.
+    let redundant = r#"{"group": "*", "freeze": true}, {"group": "pay", "freeze": true}"#;
+    Cli::check(&publish("b", &rules(redundant)).await, 0, "never applies");
+    Cli::check(&publish("c", &freeze(2020)).await, 0, "have no effect");
+
+    cli.publish("a/QUORATE/policy.json --force", &rules(shadowed)).await;
+    let moved = rules(&format!(r#"{{"group": "flags"}}, {shadowed}"#));
+    Cli::check(&publish("a", &moved).await, 0, "rules[2] never applies");
+}

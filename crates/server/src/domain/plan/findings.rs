@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::command::{Cause, ChangeItem, Command, Publish};
 use quorate_core::key::{Group, GroupKey, NamespaceId};
+use quorate_core::model::config::ConfigEntry;
 use quorate_core::model::policy::is_policy_key;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
@@ -29,6 +30,7 @@ use crate::domain::operation::query_snapshot::QuerySnapshot;
 use crate::domain::operation::rule_patterns::unmatched;
 use crate::domain::policy::document::PolicyDocument;
 use crate::domain::policy::parser::parse_new;
+use crate::domain::policy::stored::NamespacePolicy;
 use crate::platform::work_queue::{LARGE_MEMORY, SMALL_MEMORY, WORK_QUEUE, WorkClass};
 
 /// A mistake or a warning.
@@ -226,6 +228,7 @@ impl<'a> Inspector<'a> {
 
     /// Finds the rules that have no effect. They may match configs that the same change creates.
     async fn check_rules(&mut self, publish: &Publish) -> Result<Vec<Finding>, OperationError> {
+        let now_ms = self.node.date().0;
         let Self { caller, state, items, result, .. } = self;
         let result = result.get_or_insert_with(|| {
             let command = with_current_policies(state, Command::Changes(items.to_vec()));
@@ -240,14 +243,32 @@ impl<'a> Inspector<'a> {
         }
         let Ok(id) = NamespaceId::parse(publish.key.namespace()) else { return Ok(Vec::new()) };
         let caller = Caller::clone(caller);
-        let bytes = content.len();
+        let may_read = caller.can(&publish.key, Action::Read);
+        let stored = state.config(&publish.key).filter(|_| may_read).cloned();
+        let bytes = content.len() + stored.as_ref().map_or(0, ConfigEntry::content_bytes);
         let find = move || {
-            let document = parse_new(&content).ok();
-            document.map(|it| policy_warnings(&result, &caller, &id, &it)).unwrap_or_default()
+            let Ok(document) = parse_new(&content) else { return Vec::new() };
+            let stored = NamespacePolicy::from_entry(id.as_str(), stored.as_ref());
+            let empty = PolicyDocument::default();
+            let mistakes = policy_mistakes(&document, stored.document().unwrap_or(&empty), now_ms);
+            let finding = |text: String| Finding {
+                is_mistake: mistakes.contains(&text),
+                ..Finding::warning(Finding::POLICY, text)
+            };
+            policy_warnings(&result, &caller, &id, &document).into_iter().map(finding).collect()
         };
-        let texts = WORK_QUEUE.run(WorkClass::Draft, bytes, SMALL_MEMORY, find).await?;
-        Ok(texts.into_iter().map(|text| Finding::warning(Finding::POLICY, text)).collect())
+        Ok(WORK_QUEUE.run(WorkClass::Draft, bytes, SMALL_MEMORY, find).await?)
     }
+}
+
+/// Describes the parts of a policy that promise a protection and do not give it, unless the stored
+/// version has the same defect.
+fn policy_mistakes(document: &PolicyDocument, stored: &PolicyDocument, now_ms: u64) -> Vec<String> {
+    let known = stored.ineffective_parts(now_ms).into_iter().flat_map(|it| it.missing);
+    let known: Vec<_> = known.collect();
+    let mut parts = document.ineffective_parts(now_ms);
+    parts.retain(|part| part.missing.iter().any(|it| !known.contains(it)));
+    parts.into_iter().map(|it| it.text).collect()
 }
 
 /// Describes the parts of a policy that have no effect. Blocking.
@@ -257,7 +278,8 @@ pub(crate) fn policy_warnings(
     namespace: &NamespaceId,
     document: &PolicyDocument,
 ) -> Vec<String> {
-    let mut warnings = document.warnings();
+    // The time decides only which parts are mistakes.
+    let mut warnings = Vec::from_iter(document.ineffective_parts(0).into_iter().map(|it| it.text));
     warnings.extend(unmatched(snapshot, caller, namespace, document.protected()));
     if document.max_approvals() > 0 && !caller.is_enforced() {
         warnings.push(

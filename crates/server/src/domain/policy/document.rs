@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_core::key::GroupKey;
 use serde::Serialize;
 
-use super::freeze::Freeze;
+use super::freeze::{Freeze, FreezeWindow};
 use crate::codec::glob::matches;
 use crate::domain::operation::rule_patterns::ConfigPattern;
 use crate::domain::policy::strategy::Strategy;
@@ -54,6 +54,28 @@ impl PolicyRule {
     pub(super) fn covers(&self, other: &Self) -> bool {
         matches(&self.group, &other.group) && matches(&self.data_id, &other.data_id)
     }
+
+    /// Returns whether this rule demands anything that `other` does not.
+    fn demands_more_than(&self, other: &Self) -> bool {
+        self.approvals > other.approvals
+            || self.strategy.is_some() && self.strategy != other.strategy
+            || self.freeze && !other.freeze
+    }
+}
+
+/// A part of a policy that is valid, but has no effect.
+#[derive(Debug)]
+pub(crate) struct IneffectivePart<'a> {
+    pub(crate) text: String,
+    /// The protection that the policy states but does not give.
+    pub(crate) missing: Vec<MissingProtection<'a>>,
+}
+
+/// A protection without its position, so that two versions of a policy can be compared.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum MissingProtection<'a> {
+    Rule(&'a PolicyRule),
+    Freeze(FreezeWindow),
 }
 
 impl PolicyDocument {
@@ -110,25 +132,30 @@ impl PolicyDocument {
             && self.freezes.iter().all(is_kept)
     }
 
-    /// Describes the parts of the policy that are valid but have no effect.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+    /// Returns the parts of the policy that are valid but have no effect.
+    pub(crate) fn ineffective_parts(&self, now_ms: u64) -> Vec<IneffectivePart<'_>> {
+        let mut parts = Vec::new();
         if self.rules.is_empty() {
-            warnings.push("the policy has no rules, so it protects no config".to_owned());
+            let text = "the policy has no rules, so it protects no config".to_owned();
+            parts.push(IneffectivePart { text, missing: Vec::new() });
         }
         for (index, rule) in self.rules.iter().enumerate() {
-            if let Some(earlier) = self.rules.iter().take(index).position(|it| it.covers(rule)) {
-                warnings.push(format!(
-                    "rules[{index}] never applies, because rules[{earlier}] matches the same \
-                     configs first"
-                ));
-            }
+            let first = self.rules.iter().take(index).enumerate().find(|(_, it)| it.covers(rule));
+            let Some((earlier, applied)) = first else { continue };
+            let text = format!(
+                "rules[{index}] never applies, because rules[{earlier}] matches the same configs \
+                 first"
+            );
+            let missing = rule.demands_more_than(applied).then_some(MissingProtection::Rule(rule));
+            parts.push(IneffectivePart { text, missing: Vec::from_iter(missing) });
         }
         if !self.freezes.is_empty() && !self.has_freezable_rule() {
-            warnings.push(
-                "the freezes have no effect, because no rule has \"freeze\": true".to_owned(),
-            );
+            let text =
+                "the freezes have no effect, because no rule has \"freeze\": true".to_owned();
+            let windows = self.freezes.iter().map(|it| it.window).filter(|it| !it.is_over(now_ms));
+            let missing = windows.map(MissingProtection::Freeze).collect();
+            parts.push(IneffectivePart { text, missing });
         }
-        warnings
+        parts
     }
 }

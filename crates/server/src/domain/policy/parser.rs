@@ -258,7 +258,10 @@ mod tests {
 
     #[test]
     fn warnings_name_parts_without_effect() {
-        let warnings = |content: &str| parse_new(content.as_bytes()).unwrap().warnings();
+        let warnings = |content: &str| {
+            let document = parse_new(content.as_bytes()).unwrap();
+            Vec::from_iter(document.ineffective_parts(0).into_iter().map(|it| it.text))
+        };
         let shadowed =
             warnings(r#"{"rules": [{"group": "a*"}, {"group": "*b"}, {"group": "ab*"}]}"#);
         assert!(matches!(&*shadowed, [one] if one.starts_with("rules[2] never")), "{shadowed:?}");

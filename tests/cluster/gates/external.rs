@@ -162,19 +162,21 @@ async fn check_placeholder(cluster: &Cluster) {
     assert!(request.borrow().contains("127.0.33.1"), "{:?}", request.borrow());
     let typo =
         json!({"type": "prometheus", "endpoint": "prom", "query": "up{i=~'$cohort'}", "max": 1});
-    let warnings = dry_run_warnings(cluster, typo).await;
-    assert!(warnings.contains("$cohort, which matches no client"), "{warnings}");
+    let (status, error) = dry_run(cluster, typo).await;
+    let expected = "strategy.gates[0].query: has $cohort, which matches no client";
+    assert!(status == 400 && error.contains(expected), "{status} {error}");
     let _new = Pod::start_all(cluster, &key, "web", 34, 1).await;
     drop(old);
     let is_current = |it: &String| it.contains("127.0.34.1") && !it.contains("127.0.33.1");
     within("a query for the new pod", TIMEOUT, request.wait_for(is_current)).await.unwrap();
 }
 
-async fn dry_run_warnings(cluster: &Cluster, gate: Value) -> String {
+async fn dry_run(cluster: &Cluster, gate: Value) -> (u16, String) {
     let key = create(cluster, "warned").await;
     let publish = json!({"group": key.group, "dataId": key.data_id, "content": "v2"});
     let strategy = json!({"steps": [{"percent": 100, "bake": "1h"}], "gates": [gate]});
     let body = json!({"changes": [{"publish": publish}], "strategy": strategy, "dryRun": true});
     let response = cluster.client(0).post_json("/quorate/v1/rollouts", &body.to_string()).await;
-    response.unwrap().text().to_owned()
+    let response = response.unwrap();
+    (response.status, response.text().to_owned())
 }

@@ -157,3 +157,19 @@ async fn policy_part_that_cannot_protect_is_a_mistake_when_it_is_added() {
     let moved = rules(&format!(r#"{{"group": "flags"}}, {shadowed}"#));
     Cli::check(&publish("a", &moved).await, 0, "rules[2] never applies");
 }
+
+#[tokio::test]
+async fn mistyped_placeholder_stops_policy_but_not_its_rollouts() {
+    let (cluster, cli) = start().await;
+    // A dry run sends no request to the endpoint.
+    let url = format!("http://{}", cluster.client(0).address());
+    cli.ok(&format!("endpoint set prom {url} --namespaces *")).await;
+    let policy = r#"{"rules": [{"strategy": "watched"}], "strategies": {"watched": {"gates": [
+        {"type": "prometheus", "endpoint": "prom", "query": "e{i=~'$cohort'}", "max": 1}]}}}"#;
+    cli.publish("G/a.yaml", "a: 1\n").await;
+    let typo = "gates[0].query: has $cohort, which matches no client";
+    Cli::check(&cli.run("config publish QUORATE/policy.json", policy).await, 1, typo);
+    cli.publish("QUORATE/policy.json --force", policy).await;
+    Cli::check(&cli.run("config set G/a.yaml a=2 --rollout --dry-run", "").await, 0, typo);
+    cli.publish("QUORATE/policy.json", &policy.replace("$cohort", "${cohort}:.*")).await;
+}

@@ -9,6 +9,7 @@ use super::freeze::{Freeze, FreezeWindow};
 use crate::codec::glob::matches;
 use crate::domain::operation::rule_patterns::ConfigPattern;
 use crate::domain::policy::strategy::Strategy;
+use crate::domain::policy::strategy::gate_spec::GateSpec;
 
 /// The content of a namespace's `QUORATE/policy.json`.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -72,10 +73,11 @@ pub(crate) struct IneffectivePart<'a> {
 }
 
 /// A protection without its position, so that two versions of a policy can be compared.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum MissingProtection<'a> {
     Rule(&'a PolicyRule),
     Freeze(FreezeWindow),
+    Gate(&'a GateSpec),
 }
 
 impl PolicyDocument {
@@ -155,6 +157,12 @@ impl PolicyDocument {
             let windows = self.freezes.iter().map(|it| it.window).filter(|it| !it.is_over(now_ms));
             let missing = windows.map(MissingProtection::Freeze).collect();
             parts.push(IneffectivePart { text, missing });
+        }
+        for (name, strategy) in &self.strategies {
+            parts.extend(strategy.mistyped_gates().map(|(gate, error)| IneffectivePart {
+                text: format!("strategies.{name}.{error}"),
+                missing: vec![MissingProtection::Gate(gate)],
+            }));
         }
         parts
     }

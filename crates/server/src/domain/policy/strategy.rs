@@ -77,6 +77,13 @@ impl Strategy {
         self.gates.iter().any(|gate| matches!(gate, GateSpec::Probe { .. }))
     }
 
+    /// Iterates over the gates whose query has a mistyped placeholder, each with its error.
+    pub(crate) fn mistyped_gates(&self) -> impl Iterator<Item = (&GateSpec, InvalidStrategy)> {
+        self.gates.iter().enumerate().filter_map(|(index, gate)| {
+            Some((gate, invalid(format!("gates[{index}].query"), gate.mistyped_placeholder()?)))
+        })
+    }
+
     /// Like [`Self::parse`], for a policy. A policy is stored as written, and a node of release 0.8.0
     /// rejects all writes to the namespace unless each step has a `bake` with one unit.
     pub(crate) fn parse_in_policy(

@@ -350,7 +350,10 @@ fn apply_policy(
         (StrategyChoice::Named(name), None) => name.clone(),
         (StrategyChoice::Inline(strategy), None) => {
             rollout.strategy = strategy.clone();
-            return check_staging(state, rollout);
+            check_staging(state, rollout)?;
+            // In a policy's strategy, this is a mistake when the policy is published.
+            let Some((_, error)) = rollout.strategy.mistyped_gates().next() else { return Ok(()) };
+            return Err(RolloutError::invalid(format!("strategy.{}", error.field), error.reason));
         }
     };
     let unknown = || {

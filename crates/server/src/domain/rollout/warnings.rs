@@ -16,7 +16,6 @@ use crate::auth::{Action, Caller, Read};
 use crate::codec::date::iso8601;
 use crate::domain::config::listener_clients;
 use crate::domain::events::retention::namespace_of;
-use crate::domain::policy::strategy::gate_spec::GateSpec;
 use crate::domain::policy::strategy::step::OnUnknown;
 use crate::domain::policy::strategy::timing::RolloutTiming;
 use crate::platform::blocking;
@@ -39,7 +38,8 @@ pub(super) async fn collect(
     let warnings =
         listeners.into_iter().chain(delayed_by_freeze(node, rollout)).chain(rollout.resubmission());
     let warnings = warnings.chain(rejections(caller, rollout));
-    let typos = rollout.strategy.gates.iter().filter_map(mistyped_placeholder);
+    // Only a stored policy's strategy can have them.
+    let typos = rollout.strategy.mistyped_gates().map(|(_, error)| error.to_string());
     // A stored rollout has the notice in its timeline, and in the reason for its wait.
     let is_dry_run = rollout.id == 0;
     let notice = (rollout.is_proposal && is_dry_run).then(|| PROPOSAL_NOTICE.to_owned());
@@ -136,15 +136,6 @@ pub(super) async fn earlier_attempts(
         found
     };
     blocking::run(find).await
-}
-
-/// Warns about a query that would match no series, which `or vector(0)` turns into a pass.
-fn mistyped_placeholder(gate: &GateSpec) -> Option<String> {
-    let GateSpec::Prometheus { query, .. } = gate else { return None };
-    let query: String = query.split_whitespace().collect();
-    let typos = ["$cohort", "$control", "=\"${cohort}", "=\"${control}"];
-    let typo = typos.into_iter().find(|typo| query.contains(typo))?;
-    Some(format!("a gate's query has {typo}, which matches no client; write =~\"${{cohort}}:.*\""))
 }
 
 async fn missing_listeners(node: &Node, caller: &Caller, rollout: &Rollout) -> Option<String> {

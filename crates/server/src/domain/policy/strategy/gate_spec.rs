@@ -77,6 +77,25 @@ impl GateSpec {
         }
     }
 
+    /// Describes a placeholder with which the query matches no series. `or vector(0)` turns that into
+    /// a pass. The parser accepts it, because a stored policy that becomes invalid blocks all writes.
+    pub(super) fn mistyped_placeholder(&self) -> Option<String> {
+        let Self::Prometheus { query, .. } = self else { return None };
+        let compact: String = query.split_whitespace().collect();
+        ["cohort", "control"].into_iter().find_map(|name| {
+            let bare = format!("${name}");
+            let is_longer =
+                |rest: &str| rest.starts_with(|it: char| it.is_alphanumeric() || it == '_');
+            // `label_replace` refers to a named capture group in the same way.
+            let is_bare = !query.split(bare.as_str()).skip(1).all(is_longer)
+                && !query.contains(&format!("<{name}>"));
+            let equalities = ['"', '\'', '`'].map(|quote| format!("={quote}${{{name}}}"));
+            let equality = equalities.into_iter().find(|it| compact.contains(it.as_str()));
+            let typo = is_bare.then_some(bare).or(equality)?;
+            Some(format!("has {typo}, which matches no client; write =~\"${{{name}}}:.*\""))
+        })
+    }
+
     /// Returns whether the gate sends requests, and so must pass before a rollout starts.
     pub(crate) const fn is_external(&self) -> bool {
         !matches!(self, Self::Clients { .. })
@@ -269,6 +288,23 @@ mod tests {
         assert_eq!(default, Ok(vec![GateSpec::Clients { max_loss_percent: 10 }]));
         let off = parse_gates(&json!([{"type": "clients", "enabled": false}]));
         assert_eq!(off, Ok(vec![GateSpec::Clients { max_loss_percent: 100 }]));
+    }
+
+    #[test]
+    fn mistyped_placeholder_spares_other_names() {
+        for (query, is_typo) in [
+            (r#"errors{i=~"$cohort:.*"} or vector(0)"#, true),
+            ("$control or vector(0)", true),
+            (r#"errors{i = "${cohort}"}"#, true),
+            ("errors{i='${control}:80'}", true),
+            (r#"errors{i=~"${cohort}:.*", j!~"${control}"}"#, false),
+            (r#"errors{role="$control_plane"}"#, false),
+            (r#"label_replace(up, "a", "$cohort", "b", "(?P<cohort>.*)")"#, false),
+        ] {
+            let gate = json!([{"type": "prometheus", "endpoint": "p", "query": query, "max": 1}]);
+            let typo = parse_gates(&gate).unwrap()[0].mistyped_placeholder();
+            assert_eq!(typo.is_some(), is_typo, "{query}");
+        }
     }
 
     #[test]

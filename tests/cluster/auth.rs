@@ -3,6 +3,7 @@
 mod access_changes;
 mod access_table;
 mod audit;
+mod auth_setting;
 mod authorization;
 mod cli_input;
 pub(crate) mod clocks;

@@ -1,10 +1,9 @@
-//! Tests access control changes that could fail silently: token revocation, permissions on locks,
-//! and the `auth` setting.
+//! Tests access control changes that could fail silently: token revocation and permissions on locks.
 
 use serde_json::{Value, json};
 
 use super::fixture::{AuthCluster, PASSWORD, SECRET, admin_command, admin_ok, config_path};
-use crate::harness::{Cluster, Options, READY_TIMEOUT, wait_until};
+use crate::harness::{Cluster, Options};
 use crate::raft::cluster_secret::secret_file;
 
 #[tokio::test]
@@ -106,24 +105,4 @@ async fn stored_unmatchable_lock_grant_loads_and_can_be_revoked() {
     assert_eq!(auth_cluster.request_as("one", "GET", &config_path("dev", "a")).await.0, 200);
     assert!(admin_ok(cluster, &["role", "list"]).await.contains("dev:*:lock/* (grants nothing)"));
     admin_ok(cluster, &["role", "revoke", "old", "dev:*:lock/*", "w"]).await;
-}
-
-#[tokio::test]
-async fn auth_setting_that_differs_from_cluster_mode_is_logged() {
-    const WARNING: &str = "the auth setting differs";
-    let mut cluster =
-        Cluster::start_standalone(&Options::default().with("--auth", "observe")).await;
-    for mode in ["observe", "enforce"] {
-        cluster.node(0).stop().await;
-        cluster.node(0).set_flag("--auth", mode);
-        cluster.node(0).start();
-        cluster.wait_ready().await;
-    }
-    let log = wait_until("the warning", READY_TIMEOUT, async || {
-        Some(cluster.nodes()[0].log()).filter(|log| log.contains(WARNING))
-    })
-    .await;
-    let lines: Vec<_> = log.lines().filter(|line| line.contains(WARNING)).collect();
-    let [line] = lines[..] else { panic!("{lines:#?}") };
-    assert!(["WARN", "enforce", "observe"].iter().all(|word| line.contains(word)), "{line}");
 }

@@ -1,9 +1,12 @@
-//! Bootstraps access control in a new cluster: the auth mode and the first administrator.
+//! Bootstraps access control in a new cluster: the auth mode and the first administrator. In an
+//! existing cluster, compares the `auth` setting with the cluster's mode.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_core::time::Revision;
+use quorate_raft::node::Node;
+use quorate_raft::node::identity::write_durably;
 use tokio::time::{Instant, sleep};
 
 use crate::api::state::App;
@@ -14,6 +17,7 @@ use crate::codec::text_encoding;
 use crate::domain::access::transaction::{AccessChangeError, AccessTransaction};
 use crate::domain::access::{mode, users};
 use crate::platform::blocking;
+use crate::settings::Settings;
 
 /// Timeout of one attempt to read or write the access control records.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,12 +25,68 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const ADVICE: &str = "run `quorate user add nacos --admin` on this host";
 /// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The file in the data directory that has the `auth` setting of the last accepted start.
+const SETTING_FILE: &str = "auth-setting";
+/// The content of that file if the setting was not given.
+const UNSET: &str = "unset";
+/// Time after which a node that reaches no leader compares a changed setting with its own state.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The access control settings for a new cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct AuthBootstrapSettings {
     pub(crate) mode: Option<AuthMode>,
     pub(crate) password_file: Option<PathBuf>,
+}
+
+/// Returns the mode that a node gives a new cluster, if any.
+fn initial_mode(setting: Option<AuthMode>, is_exposed: bool) -> Option<AuthMode> {
+    setting.or_else(|| is_exposed.then_some(AuthMode::Enforce))
+}
+
+/// Checks the `auth` setting against that of the last start, and records it. An unchanged setting is
+/// always accepted, so that a node can restart after `quorate auth observe`.
+///
+/// # Errors
+/// The setting has changed to `enforce`, but the cluster is open. The setting is then not recorded,
+/// so the next start fails too.
+pub(super) async fn check_changed_setting(settings: &Settings, node: &Node) -> anyhow::Result<()> {
+    let current = settings.auth.map_or(UNSET, AuthMode::as_str);
+    let path = settings.data_dir.join(SETTING_FILE);
+    let file = path.clone();
+    let previous = blocking::run(move || std::fs::read_to_string(file)).await.ok();
+    if previous.as_deref() == Some(current) {
+        return Ok(());
+    }
+    if let Some(previous) = previous
+        && previous != AuthMode::Enforce.as_str()
+        && initial_mode(settings.auth, settings.is_exposed()) == Some(AuthMode::Enforce)
+        && let Some(mode) = open_mode(node).await
+    {
+        anyhow::bail!(
+            "the auth setting has changed from {previous} to {}, but it applies only to a new \
+             cluster. This cluster is in {} mode, so any client can read and write all data. Run \
+             `quorate auth enforce` on a running node; if there is none, first start this one with \
+             its previous setting",
+            settings.auth.map_or("the default (enforce)", AuthMode::as_str),
+            mode.as_str()
+        );
+    }
+    if let Err(error) = blocking::run(move || write_durably(&path, current.as_bytes())).await {
+        tracing::warn!(%error, file = SETTING_FILE, "cannot record the auth setting");
+    }
+    Ok(())
+}
+
+/// Returns the cluster's mode if it has one that admits every client.
+async fn open_mode(node: &Node) -> Option<AuthMode> {
+    // The mode may have changed while this node was down, so catch up before reading it.
+    drop(node.read_barrier(Instant::now() + CATCH_UP_TIMEOUT).await);
+    match StoredMode::read(node.store(), node.was_created_with_auth()) {
+        StoredMode::Set(mode) => (mode != AuthMode::Enforce).then_some(mode),
+        StoredMode::Absent => Some(AuthMode::Off),
+        StoredMode::AwaitingBootstrap | StoredMode::Unset | StoredMode::Unreadable => None,
+    }
 }
 
 /// Applies the access control settings to a new cluster, and warns if an existing cluster has another mode.
@@ -62,11 +122,12 @@ async fn warn_about_mode_mismatch(app: &App, configured: Option<AuthMode>) {
 /// Sets the mode of a new cluster and creates its first administrator.
 async fn bootstrap(app: &App, settings: AuthBootstrapSettings) {
     let AuthBootstrapSettings { mode, password_file } = settings;
-    let initial_mode = mode.or_else(|| app.auth.is_exposed().then_some(AuthMode::Enforce));
-    if let Some(mode) = initial_mode {
+    if let Some(mode) = initial_mode(mode, app.auth.is_exposed()) {
         initialize_mode(app, mode, password_file.as_deref()).await;
     }
-    if app.auth.is_exposed() && app.auth.auth_state() == AuthState::Off {
+    if app.auth.is_exposed()
+        && matches!(app.auth.auth_state(), AuthState::Off | AuthState::Observing)
+    {
         tracing::warn!(
             "access control is not enforced and this node listens on a non-loopback address; any \
              client can read and write all data. See docs/security/authentication.md"

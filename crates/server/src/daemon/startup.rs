@@ -23,7 +23,8 @@ use super::bind::{self, Listeners};
 use super::peer_query_handler::ServerQueryHandler;
 use super::shutdown_signals::ShutdownSignals;
 use super::{
-    background_tasks, client_limits, nacos_container, prepare_data_dir, sd_notify, shutdown,
+    auth_bootstrap, background_tasks, client_limits, nacos_container, prepare_data_dir, sd_notify,
+    shutdown,
 };
 use crate::api::host_filter::HostFilter;
 use crate::api::state::{self, App, AppParts};
@@ -117,7 +118,7 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         .await
         .map_err(|error| explain_start_error(error, &settings))?;
     clock::follow_cluster(node.dates());
-    if let Err(error) = bind::check_reachable(&settings, &node).await {
+    if let Err(error) = check_against_cluster(&settings, &node).await {
         node.stop().await;
         return Err(error);
     }
@@ -186,6 +187,12 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
         end = Ok(ExitReason::Signal);
     }
     end.map_err(|failure| anyhow::anyhow!("node stopped after a fatal error: {failure}"))
+}
+
+/// Checks the settings that must fit the cluster's state, before the node serves any client.
+async fn check_against_cluster(settings: &Settings, node: &Node) -> anyhow::Result<()> {
+    bind::check_reachable(settings, node).await?;
+    auth_bootstrap::check_changed_setting(settings, node).await
 }
 
 /// Adds this node's complete recovery command to an error that calls for one.

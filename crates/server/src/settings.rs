@@ -327,6 +327,20 @@ impl Settings {
         }
     }
 
+    /// Checks this process's environment for misspelled variables.
+    ///
+    /// # Errors
+    /// A variable is close to the name of a setting that is unset, so its default would apply.
+    pub fn check_variable_names(&self) -> Result<(), SettingsErrors> {
+        let error = |(name, value): (String, String)| {
+            let setting = schema::misspelled_setting(&name, &value)?;
+            let advice = format!("rename it to {}, or remove it", setting.env);
+            (!self.names.has(setting.key)).then(|| format!("{name}: unknown variable; {advice}"))
+        };
+        let errors: Vec<String> = schema::process_variables().filter_map(error).collect();
+        if errors.is_empty() { Ok(()) } else { Err(SettingsErrors(errors)) }
+    }
+
     /// Returns whether any client listener is bound to a non-loopback address.
     pub(crate) fn is_exposed(&self) -> bool {
         let dns = self.dns_listen.as_ref().is_some_and(|dns| !dns.is_loopback());

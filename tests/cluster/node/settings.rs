@@ -117,8 +117,28 @@ async fn removed_variable_prevents_startup() {
 }
 
 #[tokio::test]
+async fn misspelled_variable_prevents_startup() {
+    let variables = [("QUORATE_ENCRYPTION_KEYFILE", "keys"), ("QUORATE_PEER", "127.0.0.1:1")];
+    let stderr = startup_error(&["--http-listen", "127.0.0.1:0"], &variables).await;
+    for expected in [
+        "QUORATE_ENCRYPTION_KEYFILE: unknown variable; rename it to QUORATE_ENCRYPTION_KEY_FILE",
+        "QUORATE_PEER: unknown variable; rename it to QUORATE_PEERS",
+    ] {
+        assert!(stderr.contains(expected), "{stderr}");
+    }
+}
+
+#[tokio::test]
 async fn unknown_or_empty_removed_variable_only_warns() {
-    let options = Options::default().env("QUORATE_HTTP_LISTN", "x").env("QUORATE_HEARTBEAT", "");
+    let options = Options::default()
+        // The harness sets the intended setting with a flag.
+        .env("QUORATE_HTTP_LISTN", "x")
+        .env("QUORATE_HEARTBEAT", "")
+        .env("QUORATE_BACKUP_URI", "")
+        .env("QUORATE_LOG_LEVEL", "debug")
+        .env("QUORATE_OF_A_LATER_RELEASE", "x")
+        .env("QUORATE_PORT", "tcp://127.0.0.1:8848")
+        .env("QUORATE_TOKEN_FILE", "token");
     let cluster = Cluster::start_standalone(&options).await;
     for hint in ["did you mean QUORATE_HTTP_LISTEN?", "did you mean QUORATE_RAFT_HEARTBEAT?"] {
         wait_until(hint, READY_TIMEOUT, async || cluster.nodes()[0].log().find(hint)).await;

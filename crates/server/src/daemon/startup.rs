@@ -43,7 +43,7 @@ use crate::platform::address_filter::AddressFilter;
 use crate::platform::memory_limit::local_data_limits;
 use crate::platform::tls::expiry::ExpiryMonitor;
 use crate::platform::{clock, fd_limit};
-use crate::settings::schema::unknown_variables;
+use crate::settings::schema::{process_variables, unknown_variables};
 use crate::settings::{ClusterSecret, RaftSettings, Settings};
 use crate::telemetry::metrics::Metrics;
 
@@ -92,6 +92,7 @@ struct Ports {
 /// # Errors
 /// Startup failed, or the node had a fatal error.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
+    settings.check_variable_names()?;
     crate::api::params::set_ascii_names_only(settings.limits.param_check);
     RolloutTiming { interval: settings.limits.rollout_check_interval }.install();
     let limiter = fd_limit::connection_limiter(
@@ -388,9 +389,7 @@ fn local_probe_address(mut http: SocketAddr) -> SocketAddr {
 fn warn_about_ignored_environment(data_dir: &Path) {
     nacos_container::warn_about_variables();
     nacos_container::warn_about_unused_volume(data_dir);
-    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-    let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    for (name, suggestion) in unknown_variables(variables) {
+    for (name, suggestion) in unknown_variables(process_variables()) {
         let advice = suggestion.map_or("see `quorate serve --help`".to_owned(), |suggestion| {
             format!("did you mean {suggestion}?")
         });

@@ -8,6 +8,7 @@ mod generated_docs;
 mod spelling;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 pub use self::catalog::{SETTINGS, Setting};
@@ -76,17 +77,34 @@ const NON_SETTING_VARIABLES: [&str; 12] = [
     "QUORATE_TEST_BOUNDS",
 ];
 
+/// Returns the names and values of this process's environment variables.
+pub(crate) fn process_variables() -> impl Iterator<Item = (String, String)> {
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(move |(name, value)| (text(name), text(value)))
+}
+
+fn is_unknown_variable(name: &str, value: &str) -> bool {
+    name.starts_with(&env_name(""))
+        && !NON_SETTING_VARIABLES.contains(&name)
+        && SETTINGS.iter().all(|it| it.env != name)
+        && !is_kubernetes_variable(name, value)
+}
+
+/// Returns the setting whose variable `name` misspells. An empty variable sets nothing, and a name
+/// that is not close to any setting may belong to another release.
+pub(super) fn misspelled_setting(name: &str, value: &str) -> Option<&'static Setting> {
+    if value.is_empty() || !is_unknown_variable(name, value) {
+        return None;
+    }
+    spelling::closest(name.strip_prefix(&env_name(""))?)
+}
+
 /// Returns the unknown `QUORATE_` variables, each with the most similar setting's variable.
 pub(crate) fn unknown_variables(
     variables: impl Iterator<Item = (String, String)>,
 ) -> Vec<(String, Option<&'static str>)> {
-    let is_known = |name: &str| {
-        NON_SETTING_VARIABLES.contains(&name) || SETTINGS.iter().any(|it| it.env == name)
-    };
-    let own = variables.filter(|(name, _)| name.starts_with(&env_name("")));
-    let unknown =
-        own.filter(|(name, value)| !is_known(name) && !is_kubernetes_variable(name, value));
-    unknown
+    variables
+        .filter(|(name, value)| is_unknown_variable(name, value))
         .map(|(name, _)| {
             let suggestion = listen_setting_for_port(&name)
                 .or_else(|| Setting::suggest(name.strip_prefix(&env_name(""))?))
@@ -158,8 +176,7 @@ pub struct RawSettings {
 
 impl RawSettings {
     /// Collects values from the three sources. An empty environment variable counts as unset.
-    /// Unknown `QUORATE_` variables are not errors, because Kubernetes injects such variables for a
-    /// Service named `quorate`. Only the variables of removed settings are.
+    /// The variables of removed settings are errors.
     pub fn collect(
         flags: impl Fn(&Setting) -> Option<String>,
         environment: impl Fn(&str) -> Option<String>,

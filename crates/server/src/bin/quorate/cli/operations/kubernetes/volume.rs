@@ -42,6 +42,7 @@ fn node_settings() -> Result<Settings> {
     let variable = |name: &str| std::env::var(name).ok();
     let file = schema::file_path(None, variable);
     Settings::from_raw(RawSettings::collect(|_| None, variable, file.as_deref()))
+        .and_then(|settings| settings.check_variable_names().map(|()| settings))
         .map_err(|errors| anyhow!("invalid settings:\n{errors}"))
 }
 

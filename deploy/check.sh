@@ -261,16 +261,21 @@ step 'new containers from build-image.sh keep the data and the secrets'
 is_ready() { nacos --fail "http://$1/nacos/v1/console/health/readiness"; }
 guide_block() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" "$guide" | grep -v '^```'; }
 
+timeout 30 docker run --rm --volume /home/nacos/data "$QUORATE_IMAGE" >"$scratch/volume.log" 2>&1
+[ $? = 1 ] && grep -q 'a volume is mounted at /home/nacos/data' "$scratch/volume.log" ||
+  fail "a container with Nacos's volume is not rejected: $(tail -n 5 "$scratch/volume.log")"
+step "a new container with Nacos's volume exits"
+
 token=
 standalone=$(docker run --detach --publish 127.0.0.1::8848 --env NACOS_AUTH_ENABLE=false \
-  --volume /home/nacos/data "$QUORATE_IMAGE") || fail 'the image does not run'
+  --volume /home/nacos/data --env QUORATE_DATA_DIR=/data/chosen "$QUORATE_IMAGE") || fail 'the image does not run'
 server=$(docker port "$standalone" 8848 | head -n 1)
 within 30 is_ready "$server" || fail "the container is unreachable: $(docker logs --tail 5 "$standalone" 2>&1)"
 for warning in 'NACOS_AUTH_ENABLE.*QUORATE_AUTH' /home/nacos/data; do
   grep -q "WARN.*$warning" <(docker logs "$standalone") || fail "no warning matches $warning"
 done
 [ "$(anonymous_status "$server")" = 403 ] || fail 'a Nacos variable turned authentication off'
-step "a container with Nacos's variable and volume warns about both"
+step "a container with its own data_dir only warns about Nacos's variable and volume"
 
 mkdir "$scratch/guide" && cd "$scratch/guide" || exit
 # Publish each container port once, on a free port.

@@ -4,7 +4,7 @@
 //! - [`prepare_data_dir`], [`bind`]: prepare the data directory and the listening sockets.
 //! - [`client_limits`]: derives the limits on connections and listeners.
 //! - [`auth_bootstrap`]: applies the `auth` setting, and creates the first administrator.
-//! - [`nacos_container`]: warns about the variables and the volume of a Nacos container.
+//! - [`nacos_container`]: checks the variables and the volume of a Nacos container.
 //! - [`background_tasks`]: starts the maintenance and notification tasks.
 //! - [`peer_query_handler`]: responds to queries from other nodes.
 //! - [`sd_notify`]: reports readiness to systemd.

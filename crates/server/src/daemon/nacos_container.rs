@@ -1,4 +1,4 @@
-//! Warns about the variables and the volume of a Nacos container whose image was replaced.
+//! Checks the variables and the volume of a Nacos container whose image was replaced.
 //!
 //! The variables are never applied, so a leftover `NACOS_AUTH_ENABLE=false` cannot open a node.
 //! Their values are never logged, because several are secrets.
@@ -6,10 +6,51 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::settings::Settings;
 use crate::settings::schema::{SETTINGS, is_kubernetes_variable};
 
 /// The data directory of the `nacos/nacos-server` image.
 const NACOS_DATA_DIR: &str = "/home/nacos/data";
+/// The data directory of Quorate's image. Without a mount, it is an anonymous volume.
+const IMAGE_DATA_DIR: &str = "/data";
+/// The variables that list the nodes of a Nacos cluster.
+const MEMBER_VARIABLES: [&str; 2] = ["NACOS_SERVERS", "MEMBER_LIST"];
+
+/// Checks that the first start in a container does not rely on Nacos's volume or member list.
+///
+/// # Errors
+/// The node would lose its data with the container, or start a cluster of its own.
+pub(super) fn check_first_start(settings: &Settings) -> anyhow::Result<()> {
+    // The image's command sets `listen_all`. A host that migrates can have Nacos's real directory
+    // and variables.
+    if !settings.names.has("listen_all") || settings.data_dir.join("node.json").exists() {
+        return Ok(());
+    }
+    let mut errors = Vec::new();
+    if settings.data_dir == Path::new(IMAGE_DATA_DIR) && is_volume_unused(&settings.data_dir) {
+        errors.push(format!(
+            "a volume is mounted at {NACOS_DATA_DIR}, but Quorate stores its data in \
+             {IMAGE_DATA_DIR}: replace that mount with a new volume at {IMAGE_DATA_DIR}, and copy \
+             the data of Nacos with `quorate migrate`"
+        ));
+    }
+    let variable = |name: &str| std::env::var(name).unwrap_or_default();
+    let lists_several = |name: &&str| {
+        variable(name).split([',', ' ', '\n']).filter(|member| !member.is_empty()).count() > 1
+    };
+    if settings.peers.is_empty()
+        && !settings.join_only
+        && variable("MODE") != "standalone"
+        && let Some(name) = MEMBER_VARIABLES.into_iter().find(lists_several)
+    {
+        errors.push(format!(
+            "{name} lists several nodes, but each would start a separate cluster: set \
+             QUORATE_PEERS, with peer ports (7848 by default), or remove {name}"
+        ));
+    }
+    anyhow::ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
 
 /// Logs a warning with the replacement of each Nacos environment variable.
 pub(super) fn warn_about_variables() {
@@ -21,14 +62,17 @@ pub(super) fn warn_about_variables() {
     }
 }
 
-/// Warns if Nacos's data directory exists and does not contain `data_dir`.
-pub(super) fn warn_about_unused_volume(data_dir: &Path) {
+/// Returns whether Nacos's data directory exists and does not contain `data_dir`.
+fn is_volume_unused(data_dir: &Path) -> bool {
     // Compare inodes, because one volume can be mounted at both paths.
     let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
-    if let Some(volume) = inode(Path::new(NACOS_DATA_DIR))
-        && let Ok(data_dir) = data_dir.canonicalize()
-        && !data_dir.ancestors().any(|path| inode(path) == Some(volume))
-    {
+    let Some(volume) = inode(Path::new(NACOS_DATA_DIR)) else { return false };
+    data_dir.canonicalize().is_ok_and(|dir| dir.ancestors().all(|it| inode(it) != Some(volume)))
+}
+
+/// Warns about an unused Nacos data directory that [`check_first_start`] has accepted.
+pub(super) fn warn_about_unused_volume(data_dir: &Path) {
+    if is_volume_unused(data_dir) {
         tracing::warn!(
             path = %NACOS_DATA_DIR,
             data_dir = %data_dir.display(),

@@ -93,6 +93,7 @@ struct Ports {
 /// Startup failed, or the node had a fatal error.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<ExitReason> {
     settings.check_variable_names()?;
+    nacos_container::check_first_start(&settings)?;
     crate::api::params::set_ascii_names_only(settings.limits.param_check);
     RolloutTiming { interval: settings.limits.rollout_check_interval }.install();
     let limiter = fd_limit::connection_limiter(

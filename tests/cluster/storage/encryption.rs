@@ -1,6 +1,7 @@
 //! Encryption at rest: no content on disk in plaintext, and clear errors for missing keys.
 //! [`rotation`] covers enabling and rotating.
 
+mod first_key;
 mod fixtures;
 mod recovery;
 mod rotation;

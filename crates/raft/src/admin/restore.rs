@@ -18,11 +18,12 @@ use std::time::SystemTime;
 use openraft::storage::RaftLogStorage;
 use openraft::vote::RaftLeaderId;
 use quorate_core::command::{Command, Proposal, ProposalId};
-use quorate_core::encryption::Keys;
+use quorate_core::encryption::{KeyFingerprint, Keys};
 use quorate_core::failpoint;
 use quorate_core::file_io::{LOST_AND_FOUND, is_empty_dir};
+use quorate_core::model::kv::Precondition;
 use quorate_core::store::snapshot::{self, SnapshotFileError};
-use quorate_core::store::{State, Store};
+use quorate_core::store::{State, Store, activate_key};
 use quorate_core::time::Timestamp;
 
 use crate::blocking::spawn_blocking;
@@ -79,7 +80,8 @@ impl RevisionBump {
 pub struct RestoreOptions {
     /// The method by which the revision is raised.
     pub bump: RevisionBump,
-    /// The keys with which the data is read and written.
+    /// The keys with which the data is read and written. If the data has no active key, their write
+    /// key becomes the active one, as in any new cluster that has a key file.
     pub keys: Keys,
     /// Returns a command that the new cluster must have applied before it serves any request.
     pub first_command: fn(&State) -> io::Result<Option<Command>>,
@@ -102,6 +104,8 @@ pub struct Restored {
     pub state: State,
     /// The members that the original cluster had.
     pub former_members: Vec<Member>,
+    /// The active encryption key of the new cluster.
+    pub active_key: Option<KeyFingerprint>,
 }
 
 /// A failed restore. The data directory keeps its previous content.
@@ -220,7 +224,9 @@ impl<'a> RestorePlan<'a> {
         let last = log_id(term, index + amount);
         let mut initial = original.clone();
         let command = (options.first_command)(&original).map_err(io_error("prepare the state"))?;
-        if let Some(command) = command {
+        let first_key = options.keys.write_key().filter(|_| original.active_key().is_none());
+        let activation = first_key.map(|key| activate_key(&key, Precondition::Any));
+        for command in command.into_iter().chain(activation) {
             let time = Timestamp { wall: header.time, monotonic: header.monotonic };
             let proposal = Proposal { id: ProposalId::default(), time, command };
             initial.apply(revision_of(last.index), &proposal);
@@ -233,6 +239,7 @@ impl<'a> RestorePlan<'a> {
 
     /// Writes the new cluster into a locked directory.
     pub(super) async fn write(self, data_dir: &Path) -> Result<Restored, RestoreError> {
+        let active_key = self.initial.active_key();
         let (node_id, cluster_id) = build(self.initial, self.last, data_dir, self.keys).await?;
         Ok(Restored {
             cluster_id,
@@ -242,6 +249,7 @@ impl<'a> RestorePlan<'a> {
             is_clock_unusable: self.is_clock_unusable,
             state: self.original,
             former_members: self.former_members,
+            active_key,
         })
     }
 }

@@ -78,10 +78,14 @@ impl KeyringState {
 }
 
 impl Keyring {
-    /// Creates a keyring with the keys of a key file. `host` provides the salts and nonces.
+    /// Creates a keyring with the keys of a key file. `host` provides the salts and nonces. The
+    /// first key is the write key, until a node replaces it with that of its data.
     #[must_use]
     pub fn new(available: Vec<EncryptionKey>, host: Host) -> Arc<Self> {
-        let state = KeyringState { available, ..KeyringState::default() };
+        let first = available.first().cloned();
+        let write_key = first.as_ref().map(|key| key.fingerprint.clone());
+        let used = Vec::from_iter(first);
+        let state = KeyringState { available, used, write_key, ..KeyringState::default() };
         Arc::new(Self { host, state: Mutex::new(state) })
     }
 

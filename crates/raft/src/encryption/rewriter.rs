@@ -73,6 +73,8 @@ pub(crate) struct Rewriter {
     verified: Option<LogIndex>,
     /// Whether this task has rebuilt the store with the target key.
     has_rebuilt: bool,
+    /// Whether every member had a key file at the last scan without a write key.
+    all_have_key_file: bool,
 }
 
 impl Rewriter {
@@ -92,6 +94,7 @@ impl Rewriter {
             next_step: Instant::now(),
             verified: None,
             has_rebuilt: false,
+            all_have_key_file: false,
         }
     }
 
@@ -145,9 +148,18 @@ impl Rewriter {
                 self.set_phase(RewritePhase::Blocked);
                 self.next_step = Instant::now() + RETRY_DELAY;
             }
+            if self.replica.keyring.write_key().is_none() {
+                let members = self.parts.rotator.member_keys().await;
+                self.all_have_key_file = members.iter().all(|member| {
+                    member.report.as_ref().is_ok_and(|keys| !keys.available.is_empty())
+                });
+            }
         }
         let has_state = self.replica.store.with_state(|state| state.header().applied.is_some());
-        let alarm = alarm(&self.replica.keyring.report(), has_state);
+        // While the nodes restart one at a time with their key files, no key can be activated yet.
+        let ready_key = self.replica.keyring.first_key().filter(|_| self.all_have_key_file);
+        let intended_key = self.replica.keyring.write_key().or(ready_key).filter(|_| has_state);
+        let alarm = alarm(&self.replica.keyring.report(), intended_key.as_ref());
         self.alarms.set(AlarmKind::Encryption, alarm, ALARM_DELAY);
     }
 
@@ -312,9 +324,10 @@ impl Rewriter {
     }
 }
 
-/// Returns the alarm for this node's report, if it needs an operator. Without any replicated state,
-/// the node cannot know whether the cluster has an active key.
-fn alarm(report: &KeyReport, has_state: bool) -> Option<Alarm> {
+/// Returns the alarm for this node's report, if it needs an operator. `intended_key` is the key to
+/// activate if none is. A node without any replicated state has none, because it cannot know whether
+/// the cluster has an active key.
+fn alarm(report: &KeyReport, intended_key: Option<&KeyFingerprint>) -> Option<Alarm> {
     if let Err(reason) = report.check_needed_keys() {
         return Some(Alarm::new(
             "this node could not restart with its current encryption key file",
@@ -327,10 +340,9 @@ fn alarm(report: &KeyReport, has_state: bool) -> Option<Alarm> {
             "free space or repair the disk of the data directory; the node retries automatically",
         ));
     }
-    let key =
-        report.write_key.as_ref().filter(|_| has_state && report.progress.target.is_none())?;
+    let key = intended_key.filter(|_| report.progress.target.is_none())?;
     Some(Alarm::new(
-        "this node encrypts its log, but the cluster has no active encryption key, so snapshots \
+        "this node has a key file, but the cluster has no active encryption key, so snapshots \
          and backups are not encrypted",
         format!(
             "give every member the key file, then run `quorate encryption rotate {}`",

@@ -34,7 +34,9 @@ pub(crate) fn fingerprint(number: u8) -> KeyFingerprint {
 
 /// Returns a keyring with the test keys `k1` and `k2`, and without a write key.
 pub(crate) fn keyring() -> Arc<Keyring> {
-    Keyring::new(vec![key("k1", 1), key("k2", 2)], Host::default())
+    let keyring = Keyring::new(vec![key("k1", 1), key("k2", 2)], Host::default());
+    keyring.set_write_key(None).unwrap();
+    keyring
 }
 
 /// Returns keys that encrypt new files with `k1`.

@@ -139,8 +139,8 @@ export const PROTECTION = {
 
   encryptionAtRest: ["Encryption at rest", "静态加密"],
   encryptionOffText: [
-    "Data files and backups are not encrypted. To encrypt them, run quorate encryption keygen and set encryption_key_file on every node.",
-    "数据文件和备份未加密。如需加密，请运行 quorate encryption keygen，并在每个节点上设置 encryption_key_file。",
+    "Data files and backups are not encrypted. To encrypt them, run quorate encryption keygen, set encryption_key_file on every node, and run quorate encryption rotate.",
+    "数据文件和备份未加密。如需加密，请运行 quorate encryption keygen，在每个节点上设置 encryption_key_file，然后运行 quorate encryption rotate。",
   ],
   encryptionKey: ["Key", "密钥"],
   notEncrypted: ["Not encrypted", "未加密"],

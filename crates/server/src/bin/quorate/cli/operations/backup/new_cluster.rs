@@ -146,7 +146,7 @@ impl BackupOutput {
         let items = checklist(restored, origin);
         let lines: String = items.iter().flat_map(|it| ["- ", &it.message, "\n"]).collect();
         self.with(&text, json!({"nodeId": node, "clusterId": cluster, "startRevision": start}))
-            .with_key(restored.state.active_key().map(|key| key.id))
+            .with_key(restored.active_key.clone().map(|key| key.id))
             .with(&format!("\nStill needs attention:\n{lines}"), json!({"attention": items}))
     }
 }

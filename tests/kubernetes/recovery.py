@@ -93,6 +93,10 @@ def recovery(cluster: Cluster) -> None:
             backup = install(cluster, release, credentials)
             assert backup["keyId"] == "k1", backup
             assert backup["stateHash"] in release.quorate("backup", "verify", DESTINATION, "--latest")
+        with step("recovery: Helm rejects a restore into a running cluster"):
+            error = failed_upgrade(release, f"--set=restore.from={DESTINATION}")
+            assert "delete pvc data-quorate-0 data-quorate-1 data-quorate-2" in error, error
+            assert "initContainers" not in release.get("statefulset", "quorate")["spec"]["template"]["spec"]
         with step("recovery: scaling to zero keeps the data"):
             original = cluster_id(release)
             publish(release, "after the backup")
@@ -116,12 +120,15 @@ def recovery(cluster: Cluster) -> None:
         with step("recovery: a backup is not restored while a pod has data"):
             publish(release, "after the restore")
             assert_serves(release, "after the restore")
-            stop_and_lose(release, 0, 2)
-            # The restart hook would wait for a quorum.
-            release.helm(*START, "--no-hooks")
+            release.helm(*UPGRADE)  # The values of a completed restore do not block an upgrade.
+            release.kubectl("delete", "pvc", "--wait=false", "data-quorate-0", "data-quorate-2")
+            release.kubectl("delete", "pod", "quorate-0", "quorate-2")
             wait_for("the decision", lambda: "not restored: quorate-1." in restore_log(release, "quorate-0"))
+            wait_for("the other new volume", lambda: "nothing to do" in restore_log(release, "quorate-2"))
         with step("recovery: the survivor of two lost volumes becomes the new cluster"):
             stop_and_lose(release, 0, 2)
+            error = failed_upgrade(release, "--set=replicas=3")
+            assert "delete pvc data-quorate-1`" in error, error
             release.helm(*START, f"--set-string=restore.from=,restore.survivor=quorate-1,restore.clusterId={restored}")
             assert "recovered revision" in restore_log(release, "quorate-1")
             assert_serves(release, "after the restore")

@@ -7,6 +7,7 @@ chart-0.8.0.tgz is the released chart, so that these tests need no Git history:
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -144,6 +145,73 @@ class Rendering(unittest.TestCase):
         (self.scratch / "values.yaml").write_text(json.dumps({"global": {"team": "shop"}, "quorate": values}))
         self.assertEqual(render({}, self.scratch), render(values))
         self.assertEqual(render({"quorate": {"enabled": False}}, self.scratch), {})
+
+
+def claim(ordinal: int, **metadata: Any) -> dict[str, Any]:
+    """Returns a volume claim as the StatefulSet controller creates it."""
+    labels = {"app.kubernetes.io/component": "server"}
+    return {"metadata": {"name": f"data-quorate-{ordinal}", "labels": labels} | metadata}
+
+
+def stateful_set(values: dict[str, Any], ready: int = 0, chart: Path = CHART) -> dict[str, Any]:
+    """Returns the StatefulSet of an installed release. Kubernetes omits a count of zero."""
+    return render(SECRET | values, chart)["StatefulSet/quorate"] | {"status": {"readyReplicas": ready} if ready else {}}
+
+
+class LiveChecks(unittest.TestCase):
+    """The checks of an existing release, in a copy of the chart whose `lookup` reads a file.
+
+    recovery.py and upgrade.py run the real `lookup`.
+    """
+
+    def setUp(self) -> None:
+        scratch = Path(tempfile.mkdtemp())
+        self.addCleanup(shutil.rmtree, scratch)
+        self.chart = shutil.copytree(CHART, scratch / "chart")
+        call = re.compile(r'lookup "\S+" "\w+" (\S*)\.Release\.Namespace (\$name|\(.*?\))')
+        for path in (self.chart / "templates").iterdir():
+            path.write_text(call.sub(r'get (\1.Files.Get "live.json" | fromJson) \2 | default dict', path.read_text()))
+
+    def error(self, values: dict[str, Any], *live: dict[str, Any]) -> str:
+        """Returns Helm's error for an upgrade with the values, or an empty string."""
+        (self.chart / "live.json").write_text(json.dumps({it["metadata"]["name"]: it for it in live}))
+        command = [os.environ["HELM"], "template", "quorate", self.chart, "--kube-version=1.27", "--values=-"]
+        done = subprocess.run(command, input=json.dumps(SECRET | values), capture_output=True, text=True, check=False)
+        return done.stderr if done.returncode else ""
+
+    def test_new_restore_fails_if_a_volume_remains(self) -> None:
+        restore = {"restore": {"from": "file:///backups"}}
+        earlier = {"restore": {"from": "file:///backups", "before": "yesterday"}}
+        for name, live in {
+            "running": [stateful_set({}, ready=3), claim(1)],
+            "uninstalled": [claim(1)],
+            "stopped with the values": [stateful_set(restore | {"replicas": 0}), claim(1)],
+            "running after another restore": [stateful_set(earlier, ready=3), claim(1)],
+            "after a failed recovery": [stateful_set(RESTORE), claim(1)],
+            "running on a deleted claim": [stateful_set({}, ready=3), claim(1, deletionTimestamp="now")],
+            "running on a provisioned claim": [stateful_set({}, ready=3), claim(1, labels={})],
+        }.items():
+            with self.subTest(name):
+                error = self.error(restore, *live)
+                self.assertIn("delete pvc data-quorate-1`", error)
+                self.assertEqual("replicas=0" in error, "running" in name or "failed" in name, error)
+
+    def test_restore_is_accepted_if_repeated_or_into_new_volumes(self) -> None:
+        restore = {"restore": {"from": "file:///backups"}}
+        mistyped = {"restore": {"from": "file:///backup"}}
+        stopped = stateful_set({"replicas": 0})
+        for name, (values, *live) in {
+            "first install": [restore],
+            "deleted claims": [restore, stopped, claim(0, deletionTimestamp="now")],
+            "provisioned claims": [restore, claim(0, labels={})],
+            "stop": [restore | {"replicas": 0}, stateful_set({}, ready=3), claim(0)],
+            "corrected source": [restore, stateful_set(mistyped), claim(0)],
+            "scale-up after the restore": [restore | {"replicas": 5}, stateful_set(restore, ready=3), claim(0)],
+            "restored by the released chart": [restore, stateful_set(restore, 3, RELEASED), claim(0)],
+            "survivor": [RESTORE, stopped, claim(1)],
+        }.items():
+            with self.subTest(name):
+                self.assertEqual(self.error(values, *live), "")
 
 
 if __name__ == "__main__":

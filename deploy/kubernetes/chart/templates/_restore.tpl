@@ -50,3 +50,36 @@ securityContext:
 volumeMounts:
   {{- include "quorate.nodeMounts" . | nindent 2 }}
 {{- end -}}
+
+{{/* The arguments that select a backup, given a list of init containers. Empty if none restores one. */}}
+{{- define "quorate.restoreSource" -}}
+{{- range . -}}
+{{- $args := join " " .args -}}
+{{- if hasPrefix "kubernetes restore " $args }}{{ regexReplaceAll " --pods=[^ ]*" $args "" }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Fails if a new restore would do nothing, because the pods have volumes. The init container cannot
+fail for that reason: it runs again at every start. Takes root and live, the existing StatefulSet. */}}
+{{- define "quorate.checkRestore" -}}
+{{- $name := include "quorate.name" .root -}}
+{{- $requested := include "quorate.restoreSource" (include "quorate.restoreContainer" .root | fromYaml | list) -}}
+{{- $previous := include "quorate.restoreSource" (dig "spec" "template" "spec" "initContainers" list .live) -}}
+{{- $isServing := dig "status" "readyReplicas" 0 .live -}}
+{{- /* After a failed restore, no pod is ready, and the volumes have no cluster. */ -}}
+{{- $isRepeated := and $previous (or (eq $previous $requested) (not $isServing)) -}}
+{{- if not $isRepeated -}}
+{{- $claims := list -}}
+{{- range until (int .root.Values.replicas) -}}
+{{- with (lookup "v1" "PersistentVolumeClaim" $.root.Release.Namespace (printf "data-%s-%d" $name .)).metadata -}}
+{{- /* A claim that was provisioned ahead lacks the StatefulSet's labels. */ -}}
+{{- $wasUsed := eq (dig "labels" "app.kubernetes.io/component" "" .) "server" -}}
+{{- if or $isServing (and $wasUsed (not .deletionTimestamp)) }}{{ $claims = append $claims .name }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- with $claims -}}
+{{- $stop := ternary "" "stop the pods with `helm upgrade --reset-then-reuse-values --set replicas=0`, then " (empty (dig "spec" "replicas" 0 $.live)) -}}
+{{- fail (printf "restore.from: a backup is restored only into new volumes. To discard the current data, %srun `kubectl -n %s delete pvc %s`, and repeat this command. To keep the data, remove the restore values with `--set restore=null`" $stop $.root.Release.Namespace (join " " .)) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

@@ -1,4 +1,7 @@
 {{- $name := include "quorate.name" . -}}
+{{- /* Empty before the first install, and when the chart is rendered offline, as by Argo CD. */ -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if and .Values.replicas .Values.restore.from }}{{ include "quorate.checkRestore" (dict "root" . "live" $live) }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -85,7 +88,8 @@ spec:
           labelSelector:
             matchLabels:
               {{- include "quorate.selector" . | nindent 14 }}
-      {{- if .Values.restore | values | compact }}
+      {{- /* A stopped release has no init container, so that its next start counts as a new restore. */}}
+      {{- if and .Values.replicas (.Values.restore | values | compact) }}
       initContainers:
         - {{- include "quorate.restoreContainer" . | nindent 10 }}
       {{- end }}

@@ -3,7 +3,7 @@
     compare.py RENDERED PLAIN...
 
 Prints every field that differs, and exits with 1 if there is any. Ignores only the hooks, the
-labels that identify the chart and the settings checksum annotation.
+labels that identify the chart and its annotations for upgrades.
 """
 
 import sys
@@ -11,11 +11,11 @@ import sys
 import yaml
 
 CHART_LABELS = ("helm.sh/chart", "app.kubernetes.io/managed-by", "app.kubernetes.io/version")
-CHECKSUM = "checksum/settings"
+CHART_ANNOTATIONS = ("checksum/settings", "quorate/replicas")
 
 
 def without_chart(value):
-    """Returns the value without the chart's labels and checksum annotation."""
+    """Returns the value without the chart's labels and annotations."""
     if isinstance(value, list):
         return [without_chart(item) for item in value]
     if not isinstance(value, dict):
@@ -25,7 +25,8 @@ def without_chart(value):
     if isinstance(labels, dict):
         stripped["labels"] = {key: item for key, item in labels.items() if key not in CHART_LABELS}
     if isinstance(annotations, dict):
-        annotations.pop(CHECKSUM, None)
+        for key in CHART_ANNOTATIONS:
+            annotations.pop(key, None)
         if not annotations:
             del stripped["annotations"]
     return stripped

@@ -63,10 +63,12 @@ def containers(pod: Any) -> list[Any]:
 
 
 def without_intended_changes(resources: dict[str, Any]) -> dict[str, Any]:
-    """Removes what may differ from the released chart: the version labels and the alert rules."""
+    """Removes what may differ from the released chart: the version labels, the replica annotation and the alert rules."""
     for resource in resources.values():
         for label in ("helm.sh/chart", "app.kubernetes.io/version"):
             resource["metadata"]["labels"].pop(label, None)
+        if resource["kind"] == "StatefulSet":
+            resource["metadata"].pop("annotations", None)
         if resource["kind"] == "PrometheusRule":
             del resource["spec"]
     return resources
@@ -212,6 +214,24 @@ class LiveChecks(unittest.TestCase):
         }.items():
             with self.subTest(name):
                 self.assertEqual(self.error(values, *live), "")
+
+    def test_only_a_lowered_value_scales_down(self) -> None:
+        for chart, previous, running, value, is_rejected in (
+            (CHART, 3, 5, 3, True),
+            (CHART, 3, 7, 5, True),
+            (CHART, 0, 5, 3, True),
+            (CHART, 3, 5, 5, False),
+            (CHART, 3, 5, 0, False),
+            (CHART, 3, 0, 3, False),
+            (CHART, 5, 5, 3, False),
+            (CHART, 5, 7, 3, False),
+            (RELEASED, 5, 5, 3, False),
+        ):
+            with self.subTest(chart=chart.name, previous=previous, running=running, value=value):
+                live = stateful_set({"replicas": previous}, chart=chart)
+                live["spec"]["replicas"] = running
+                error = self.error({"replicas": value}, live)
+                self.assertEqual((bool(error), f"--set replicas={running}" in error), (is_rejected, is_rejected), error)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from commands import run
 from images import import_image
 from recovery import UPGRADE, assert_serves, publish
 from release import Release
-from scenarios import CHART, VALUES, assert_replaced, step
+from scenarios import CHART, VALUES, assert_replaced, failed_upgrade, step
 
 RELEASED_CHART = "tests/kubernetes/chart-0.8.0.tgz"
 NEW_VALUES = {
@@ -39,6 +39,8 @@ def return_scaling_to_helm(release: Release) -> None:
     release.kubectl("scale", "statefulset", "quorate", "--replicas=5")
     release.wait_until_healthy(5)
     before = release.pod_ids()
+    error = failed_upgrade(release)
+    assert "--set replicas=5" in error, error
     release.helm(*UPGRADE, "--set=replicas=5")
     assert release.pod_ids() == before and len(release.members()) == 5
     force = [] if release.helm("version", "--short").startswith("v3.") else ["--force-conflicts"]

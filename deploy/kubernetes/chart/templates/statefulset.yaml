@@ -2,12 +2,22 @@
 {{- /* Empty before the first install, and when the chart is rendered offline, as by Argo CD. */ -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- if and .Values.replicas .Values.restore.from }}{{ include "quorate.checkRestore" (dict "root" . "live" $live) }}{{ end -}}
+{{- /* Only a lowered value may scale down, not one that `kubectl scale` has made outdated. */ -}}
+{{- $replicas := int .Values.replicas -}}
+{{- $running := int (dig "spec" "replicas" 0 $live) -}}
+{{- with dig "metadata" "annotations" "quorate/replicas" "" $live -}}
+{{- if and $replicas (lt $replicas $running) (ge $replicas (int .)) -}}
+{{- fail (printf "replicas: %s was scaled to %d outside Helm, so %d would remove members. Upgrade with `--set replicas=%d`; to scale down, lower it in the next upgrade" $name $running $replicas $running) -}}
+{{- end -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels:
     {{- include "quorate.labels" . | nindent 4 }}
+  annotations:
+    quorate/replicas: {{ $replicas | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-peers

@@ -24,6 +24,7 @@ async fn write_that_would_end_scheduled_rollout_needs_force() {
         Command::Set,
         Command::Edit,
         Command::Delete,
+        Command::Replace,
         Command::Promote,
         Command::Copy,
         Command::GrayPromote,

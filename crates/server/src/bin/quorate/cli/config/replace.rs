@@ -127,7 +127,7 @@ fn report(ctx: &CommandContext, changes: usize, submitted: Submitted) -> Command
             let undo = written.undo.first();
             let line = undo.map(|it| format!("to undo, run: {it}\n")).unwrap_or_default();
             let text = format!("updated {count} at revision {revision}{delivery}\n{line}");
-            ctx.format_result(&result.with_fields(json!({"undo": undo})), text).into()
+            written.output(ctx.format_result(&result.with_fields(json!({"undo": undo})), text))
         }
     }
 }
@@ -164,6 +164,10 @@ impl ChangePlan for ShownReplacement<'_> {
 
     fn preview(&self) -> &str {
         &self.table
+    }
+
+    fn protects_pending_rollouts(&self) -> bool {
+        true
     }
 
     /// The user has named a value, and need not hear about the rest of up to 1,000 files.

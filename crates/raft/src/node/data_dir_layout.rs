@@ -44,13 +44,15 @@ const CLUSTER_DATA: [&str; 12] = [
 ];
 /// The files and subdirectories that are not moved aside, because every start reuses, replaces or
 /// removes them.
-const PROCESS_FILES: [&str; 8] = [
+const PROCESS_FILES: [&str; 10] = [
     "node.json",
     "node.tmp",
     "LOCK",
     "ports.json",
     "ports.tmp",
     "operator.key",
+    "auth-setting",
+    "auth-setting.tmp",
     "backup",
     CATCH_UP_MARKER,
 ];

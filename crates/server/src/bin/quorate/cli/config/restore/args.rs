@@ -1,6 +1,6 @@
 //! Arguments of `quorate config restore`, and the forms in which users write its target.
 
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use clap::Args;
 use quorate::codec::time::InvalidTime;
 use quorate::domain::config::restore::past_state::RestoreTarget;
 use quorate_core::time::{LogTime, Revision};
@@ -48,38 +48,10 @@ pub(crate) struct ConfigRestoreArgs {
     pub(super) yes: bool,
     #[command(flatten)]
     pub(in crate::cli) note: NoteFlag,
-    // This comes first, because `storage` removes its values from the matches.
-    #[command(flatten)]
-    pub(super) named_cluster: NamedCluster,
     #[command(flatten)]
     pub(super) storage: StorageArgs,
     #[command(flatten)]
     pub(super) key_file: KeyFileArgs,
-}
-
-/// The value of `--cluster-id`, which [`StorageArgs`] declares.
-#[derive(Debug, Clone)]
-pub(super) struct NamedCluster(pub(super) Option<String>);
-
-impl FromArgMatches for NamedCluster {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self(matches.get_one::<String>("cluster_id").cloned()))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-impl Args for NamedCluster {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
-    }
 }
 
 /// The reason a target cannot be understood.

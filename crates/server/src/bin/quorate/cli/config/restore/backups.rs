@@ -80,7 +80,7 @@ impl BackupReader<'_> {
         let name = backup.name().to_owned();
         let origin = HexId(info.header.cluster_id);
         let own = self.cluster;
-        let named = self.args.named_cluster.0.as_deref();
+        let named = self.args.storage.cluster_id.as_deref();
         ensure!(
             own == origin || named.is_some_and(|id| id.eq_ignore_ascii_case(&origin.to_string())),
             "{name} is from another cluster: {origin}, but the server is in cluster {own}. Nothing \

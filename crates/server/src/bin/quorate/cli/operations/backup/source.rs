@@ -26,7 +26,7 @@ const HEADING: &str = "Backup storage options";
 pub(crate) struct StorageArgs {
     /// Cluster whose backups to use, if the destination has backups of several clusters
     #[arg(long, value_name = "ID", help_heading = HEADING)]
-    cluster_id: Option<String>,
+    pub(in crate::cli) cluster_id: Option<String>,
     /// URL of the S3 service [env: QUORATE_BACKUP_S3_ENDPOINT]
     #[arg(long, alias = "backup-s3-endpoint", value_name = "URL", help_heading = HEADING)]
     s3_endpoint: Option<String>,

@@ -4,6 +4,8 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
+use futures_util::TryFutureExt as _;
+use futures_util::future::LocalBoxFuture;
 
 use super::output;
 
@@ -25,13 +27,17 @@ pub(crate) fn run_command_with_code(
     command: impl Future<Output = Result<impl Into<CommandOutput>>>,
     error_code: u8,
 ) -> ExitCode {
+    // Tokio's `block_on` is compiled once for each type of future, so give all commands one type.
+    run_erased(Box::pin(command.map_ok(Into::into)), error_code)
+}
+
+fn run_erased(command: LocalBoxFuture<'_, Result<CommandOutput>>, error_code: u8) -> ExitCode {
     let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the async runtime")
         .and_then(|runtime| runtime.block_on(command));
-    let is_success = result.and_then(|finished| {
-        let CommandOutput { text, is_success } = Into::<CommandOutput>::into(finished);
+    let is_success = result.and_then(|CommandOutput { text, is_success }| {
         output::print_result(&text).map(|_| is_success)
     });
     match is_success {

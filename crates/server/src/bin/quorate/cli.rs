@@ -33,7 +33,6 @@ mod safe_changes;
 mod service;
 
 use std::ffi::OsString;
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -268,9 +267,7 @@ impl RootCommand {
 fn print_completion(shell: Shell) -> ExitCode {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "quorate", &mut script);
-    // Ignore write errors, because a closed pipe, as with `| head`, is not a failure.
-    drop(io::stdout().lock().write_all(&script));
-    ExitCode::SUCCESS
+    run_command(async { Ok(String::from_utf8(script)?) })
 }
 
 fn command() -> Command {

@@ -90,8 +90,8 @@ impl InitArgs {
         let is_updated = |node: &&NodeAddress| updates_certificates || plan.certifies(node);
         let to_update: Vec<_> = running.into_iter().filter(is_updated).collect();
         output::print(&plan.summary());
-        output::print(&next_steps::describe(&self.dir, &layout, &to_start, &to_update)?);
-        Ok(())
+        let steps = next_steps::describe(&self.dir, &layout, &to_start, &to_update)?;
+        output::print_result(&steps).map(drop)
     }
 
     fn new_layout(&self, listed: &[NodeAddress]) -> Result<ClusterLayout> {

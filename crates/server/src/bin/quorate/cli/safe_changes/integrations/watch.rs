@@ -16,8 +16,7 @@ use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
 use crate::client::ApiClient;
 use crate::client::response::{ErrorDetails, ResponseError, ServerError, error_status};
-use crate::terminal::output::{escape_control_chars, print_error};
-use crate::terminal::screen;
+use crate::terminal::output::{escape_control_chars, print_error, print_result};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time without data. The server sends a heartbeat every 15 seconds.
@@ -49,7 +48,7 @@ async fn watch(server: &ApiClient, args: WatchArgs, is_json: bool) -> Result<()>
             Ok(response) => {
                 attempts_left = None;
                 match print_events(response, &mut after, is_json).await {
-                    Ok(()) => return Ok(()),
+                    Ok(OutputClosed(result)) => return result,
                     Err(error) => error,
                 }
             }
@@ -85,11 +84,15 @@ async fn connect(server: &ApiClient, path: &str) -> Result<HttpResponse> {
 
 /// Prints the events of one connection, and keeps `after` at the last ID. Succeeds only if standard
 /// output is closed.
+/// The end of standard output, with an error unless its reader has closed it.
+struct OutputClosed(Result<()>);
+
+/// Prints events until the output ends. Fails if the connection does.
 async fn print_events(
     mut response: HttpResponse,
     after: &mut Option<String>,
     is_json: bool,
-) -> Result<()> {
+) -> Result<OutputClosed> {
     let mut parser = EventStreamParser::default();
     loop {
         let chunk = timeout(IDLE_TIMEOUT, response.next_chunk()).await;
@@ -98,8 +101,9 @@ async fn print_events(
         for StreamMessage { id, data } in parser.push(&chunk) {
             if let Some(data) = data {
                 let text = if is_json { data } else { describe(&serde_json::from_str(&data)?) };
-                if screen::write(std::io::stdout(), &format!("{text}\n")).is_err() {
-                    return Ok(());
+                let is_open = print_result(&format!("{text}\n"));
+                if !matches!(is_open, Ok(true)) {
+                    return Ok(OutputClosed(is_open.map(drop)));
                 }
             }
             if id.is_some() {

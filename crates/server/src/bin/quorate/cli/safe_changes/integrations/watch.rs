@@ -82,12 +82,11 @@ async fn connect(server: &ApiClient, path: &str) -> Result<HttpResponse> {
     Err(ServerError { status: status.as_u16(), message, ..ServerError::default() }.into())
 }
 
-/// Prints the events of one connection, and keeps `after` at the last ID. Succeeds only if standard
-/// output is closed.
 /// The end of standard output, with an error unless its reader has closed it.
 struct OutputClosed(Result<()>);
 
-/// Prints events until the output ends. Fails if the connection does.
+/// Prints the events of one connection, and keeps `after` at the last ID. Fails when the connection
+/// ends.
 async fn print_events(
     mut response: HttpResponse,
     after: &mut Option<String>,

@@ -9,7 +9,7 @@
 //! - [`operation`]: what every operation uses, such as errors, replicated writes and peer queries.
 //! - [`events`]: the events that watches and webhooks deliver, and the console's reload notices.
 //! - [`policy`]: approvals, freezes and rollout strategies. Permissions are in [`crate::auth`].
-//! - [`namespace`]: namespaces.
+//! - [`namespace`]: the list and the changes of namespaces.
 //! - [`integrations`]: endpoints, webhooks and chat messages.
 //! - [`lock`]: distributed locks.
 //! - [`service_records`]: the stored settings, persistent instances and overrides of services.

@@ -143,7 +143,7 @@ async fn node_with_older_segments() -> (Cluster, Vec<PathBuf>) {
     let cluster = Cluster::start_standalone(&options).await;
     for digit in 0..8 {
         let content = digit.to_string().repeat(100_000);
-        cluster.client(0).publish(&Key::new(&format!("k{digit}")), &content).await.acknowledged();
+        cluster.client(0).publish(&Key::new(format!("k{digit}")), &content).await.acknowledged();
     }
     let mut segments = files_under(&cluster.nodes()[0].data_dir().join("raft"));
     segments.retain(|path| path.extension().is_some_and(|it| it == "seg"));

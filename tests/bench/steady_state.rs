@@ -125,6 +125,12 @@ fn measure(
     let is_quorate = cluster.kind != Kind::Etcd;
     // A catch-up changes the membership, so no round may follow it.
     let is_last = round + 1 == options.rounds as u64;
+    let kind = cluster.kind;
+    // The failure of a last step is reported, and leaves the round's other figures valid.
+    let milliseconds = |time: anyhow::Result<Duration>| {
+        let time = time.inspect_err(|error| report::failure(kind, error));
+        time.map_or(f64::NAN, |time| time.as_secs_f64() * 1e3)
+    };
     let figures = [
         measured_count as f64 / elapsed.as_secs_f64(),
         slowest.as_secs_f64() * 1e3,
@@ -134,8 +140,8 @@ fn measure(
         mebibytes(cluster.peak_bytes()?.iter().sum()) / nodes,
         mebibytes(cluster.disk_bytes()?) / nodes,
         cluster.kill_all().and_then(|()| resume(cluster))?.as_secs_f64() * 1e3,
-        if is_quorate { back_up(cluster, options)?.as_secs_f64() * 1e3 } else { f64::NAN },
-        if is_quorate && is_last { catch_up(cluster)?.as_secs_f64() * 1e3 } else { f64::NAN },
+        if is_quorate { milliseconds(back_up(cluster, options)) } else { f64::NAN },
+        if is_quorate && is_last { milliseconds(catch_up(cluster)) } else { f64::NAN },
     ];
     cluster.kill_all()?;
     Ok(figures)

@@ -31,7 +31,7 @@ async fn expect_rejections(auth: &AuthCluster, viewer: &str, expected: &[&str]) 
 #[tokio::test]
 async fn rejected_write_of_application_is_a_problem_until_config_changes() {
     let auth = AuthCluster::start(3).await;
-    publish(&auth, "dev/QUORATE/validation.json", r#"{"wellFormed": ["json"]}"#).await;
+    publish(&auth, "dev/QUORATE/validation.json", r#"{"strict": true}"#).await;
     publish(&auth, "dev/QUORATE/policy.json", POLICY).await;
     auth.wait_applied().await;
     let node = &auth.cluster.nodes()[2];

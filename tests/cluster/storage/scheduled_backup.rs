@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::Value;
 
 use crate::auth::fixture::{AuthCluster, FORBIDDEN, admin_ok};
 use crate::harness::{
-    Client, Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_status, quorate, timed,
-    wait_until, wait_until_eq,
+    Client, Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_command, cluster_status,
+    quorate, timed, wait_until, wait_until_eq,
 };
 
 /// The name of a backup that is older than any that a test takes.
@@ -149,25 +149,40 @@ async fn directory_backups_are_retained_and_restore_to_recorded_hash() {
 async fn leader_crash_during_write_leaves_no_partial_backup() {
     const INTERVAL: Duration = Duration::from_secs(5);
     let root = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::prepare(3, &options(root.path(), "5s")).await;
-    for at in 0..3 {
-        cluster.node(at).crash_at(Some("backup-chunk-written:2"));
-    }
-    cluster.start_all();
-    cluster.wait_ready().await;
-    let first = wait_for_backup(cluster.client(0), 0).await;
+    let mut cluster = Cluster::start_with(3, &options(root.path(), "5s")).await;
+    // Only one node has the failpoint. It counts the backups of its own process, so after a change
+    // of leader on a busy machine, a second node would crash and the quorum would be lost.
+    let crashed = cluster.followers().await[0];
+    let survivor = cluster.client((crashed + 1) % 3).clone();
+    let state = cluster.client(crashed).state().await.unwrap();
+    let peer = cluster.nodes()[crashed].peer();
+    cluster.node(crashed).stop().await;
+    let first = wait_for_backup(&survivor, 0).await;
     let own = root.path().join(file_names(root.path()).first().unwrap());
-    let crashed = wait_until("a crash during a backup", READY_TIMEOUT, || {
-        std::future::ready((0..3).find(|at| cluster.node(*at).has_exited()))
-    })
-    .await;
-    cluster.node(crashed).kill();
+    cluster.node(crashed).crash_at(Some("backup-chunk-written"));
+    cluster.node(crashed).start();
+    let keep_leading = wait_until("a crash during a backup", READY_TIMEOUT, async || {
+        // Transfer only between two backups, so that no former leader completes the one that is due.
+        let due = report(&survivor).await["nextRunAt"].as_u64()?;
+        let remaining = Duration::from_millis(due).checked_sub(UNIX_EPOCH.elapsed().ok()?)?;
+        if remaining > INTERVAL / 2 && survivor.state().await.ok()?.leader? != peer {
+            // Ignore a failed transfer, because the loop retries it.
+            drop(cluster_command(&survivor, &["transfer-leader", &state.node_id]).await);
+        }
+        None::<()>
+    });
+    tokio::select! {
+        exit = cluster.node(crashed).wait_exit(READY_TIMEOUT) => assert!(!exit.success()),
+        () = keep_leading => {}
+    }
     let partial = file_names(&own).into_iter().find(|name| name.ends_with(".part")).unwrap();
     assert!(!own.join(partial.trim_end_matches(".part")).exists());
 
-    let survivor = cluster.client((crashed + 1) % 3);
-    let revision = first["revision"].as_u64().unwrap() + 1;
-    let (next, _, scheduling_delay) = timed(wait_for_backup(survivor, revision)).await;
+    let next = wait_until("a backup after the crash", READY_TIMEOUT, async || {
+        let last = report(&survivor).await["lastSuccess"].take();
+        (name_millis(text(&last, "name")) > name_millis(&partial)).then_some(last)
+    });
+    let (next, _, scheduling_delay) = timed(next).await;
     let delay = name_millis(text(&next, "name")) - name_millis(&partial);
     let delay = Duration::from_millis(delay.try_into().unwrap());
     assert!(delay <= INTERVAL + scheduling_delay, "{delay:?} {scheduling_delay:?}");

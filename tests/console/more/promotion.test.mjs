@@ -109,6 +109,11 @@ test("a secret that the target does not mask is promoted or cloned only with Pub
   await confirm.click({ trial: true });
   assert.equal(await checkbox(form, "Publish anyway").count(), 0);
   await checkbox(form, "door").check();
+  await checkbox(form, "Publish anyway").waitFor();
+  assert.ok(await button(form, "Download result").isDisabled());
+  await checkbox(form, "Publish anyway").check();
+  await button(form, "Download result").click({ trial: true });
+  await checkbox(form, "Publish anyway").uncheck();
   await acceptAndCancel();
 
   await page.getByRole("row", { name: "door.yml" }).getByRole("checkbox").check();

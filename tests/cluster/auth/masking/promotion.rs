@@ -136,9 +136,15 @@ async fn secret_that_target_does_not_mask_needs_force() {
     assert_eq!(masked.stored("prod/g/own.yml").await, "pool: 9\n");
 
     // The target's built-in rules mask the password.
-    for flags in ["--key monkey --output-file -", "--key pool --key password"] {
+    for flags in ["--key password --output-file -", "--key pool --key password"] {
         masked.cli("nacos", &format!("{promote} {flags}")).await.expect_success();
     }
+    let to_file = format!("{promote} --key monkey --output-file -");
+    let stopped = masked.cli("nacos", &to_file).await;
+    assert!(stopped.code == Some(1) && stopped.stdout.is_empty(), "{stopped:?}");
+    assert!(stopped.stderr.contains(cause), "{stopped:?}");
+    let written = masked.cli("nacos", &format!("{to_file} --force")).await;
+    assert!(written.stdout.contains("banana") && written.stderr.contains(cause), "{written:?}");
     let forced = masked.cli("nacos", &format!("{promote} --key monkey --force")).await;
     assert!(forced.success && forced.stderr.contains(cause), "{forced:?}");
     // The target shows this value already.

@@ -10,6 +10,7 @@ import { isPolicyKey } from "../../api/policy.ts";
 import { listPairs, type Obstacle, planPromotion, type Promotion } from "../../api/promotion.ts";
 import { textDraft } from "../../api/reach.ts";
 import { Alert } from "../../components/alert.tsx";
+import { Checkbox } from "../../components/checkbox.tsx";
 import { ConfirmDialog, Dialog } from "../../components/dialog.tsx";
 import { Field } from "../../components/field.tsx";
 import { LoadState } from "../../components/load_state.tsx";
@@ -101,6 +102,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     [initial.data, chosen],
   );
   const promoted = preview.data?.changes.filter((it) => chosen.has(it.key)) ?? selected;
+  const mistakes = unmaskedKeys(promoted).join();
   const isNew = initial.data?.targetMd5 === null;
   const loadWrites = async () => {
     const result = await planPromotion(source, target, { keys, reveal, withContent: true });
@@ -111,7 +113,7 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     canStage: !isNew && !isPolicyKey(target),
     writes: () => (keys.length > 0 ? loadWrites() : []),
     edition: preview.data,
-    mistakes: unmaskedKeys(promoted).join(),
+    mistakes,
   });
   const names = { name: pairName({ id, sourceId: source.id }), namespace: namespaceName(to) };
   const toggle = (key: string) =>
@@ -148,6 +150,8 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
     initial.data?.obstacle?.code === "hidden" ||
     changes.some((it) => it.isSecret) ||
     (initial.data?.diff ?? preview.data?.diff)?.isMasked === true;
+  // Whatever publishes the downloaded file does not know the rules of the source.
+  const force = mistakes === "" ? undefined : plan.server.force;
   const captions = [t("currentVersion"), t("promotionResult")] as const;
   return (
     <ConfirmDialog
@@ -196,12 +200,13 @@ export function PromoteDialog({ source, to, initialId, onChanged, onClose }: Pro
       {keys.length > 0 && <ReachNotes subject={reachSubject} deps={[chosen]} />}
       {hasResult && (
         <p class="muted">
-          <button type="button" class="button small" onClick={download}>
+          <button type="button" class="button small" disabled={force?.isChecked === false} onClick={download}>
             {t("promotionDownload")}
           </button>{" "}
           {t("promotionDownloadHint")}
         </p>
       )}
+      {force && (!mayWrite || plan.refusals.length > 0) && <Checkbox label={t("acceptMistakes")} {...force} />}
       {downloadError !== "" && <Alert tone="bad">{downloadError}</Alert>}
       {mayWrite ? (
         <>

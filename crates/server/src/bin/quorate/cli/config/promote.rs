@@ -23,7 +23,7 @@ use super::{publishing, secret_files};
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
-use crate::cli::safe_changes::submit::findings::CommandMistake;
+use crate::cli::safe_changes::submit::findings::{self, CommandMistake};
 use crate::cli::safe_changes::submit::plan::AtomicPlan;
 use crate::cli::safe_changes::submit::report::add_json_fields;
 use crate::cli::safe_changes::submit::{Question, Submission, submit};
@@ -146,15 +146,16 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
     }
     let selected = plan.changes.iter().filter(|it| it.is_selected);
     for change in selected.clone() {
-        // If the result is published, an unmasked secret is a mistake instead.
-        let is_warning =
-            |risk: &&KeyRisk| **risk != KeyRisk::Unmasked || args.output_file.is_some();
-        for risk in change.risks.iter().filter(is_warning) {
+        // An unmasked secret is a mistake instead.
+        for risk in change.risks.iter().filter(|it| **it != KeyRisk::Unmasked) {
             print_error(&format!("warning: {}", report::risk(&change.key, *risk)));
         }
     }
     plan.warnings.iter().for_each(|it| print_error(&format!("warning: {it}")));
+    let mistakes = unmasked_secrets(to, selected);
     if let Some(file) = &args.output_file {
+        // The command that publishes the file does not know the rules of the source.
+        findings::check_own(&mistakes, args.common.force)?;
         let content = plan.content.as_deref().or(target.content());
         let content =
             content.with_context(|| format!("{to} does not exist, and no key is selected"))?;
@@ -178,7 +179,6 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         change.map(|it| AtomicPlan::single(it, plan.content.is_none())).unwrap_or_default();
     let diff =
         plan.diff.as_ref().map(|it| render(it, &to.to_string(), "promoted")).unwrap_or_default();
-    let mistakes = unmasked_secrets(to, selected);
     let output = args.common.submit(ctx, to, change, mistakes, summary, &diff).await?;
     add_json_fields(ctx, output, json!({"keys": plan.changes}))
 }

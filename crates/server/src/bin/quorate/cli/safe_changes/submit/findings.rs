@@ -143,6 +143,16 @@ pub(in crate::cli) async fn check(
     report(ctx, &fetch(ctx, changes).await?, force)
 }
 
+/// Fails at the mistakes of a command that submits no change. With `force`, prints them as warnings.
+pub(in crate::cli) fn check_own(mistakes: &[CommandMistake], force: bool) -> Result<(), Mistakes> {
+    let mut findings = SortedFindings::default();
+    for mistake in mistakes {
+        findings.add(mistake, force);
+    }
+    findings.warnings.iter().for_each(|warning| print_error(warning));
+    findings.check()
+}
+
 /// Fails at a mistake in the name of a new configuration, before the user writes its content.
 pub(in crate::cli) async fn check_name(ctx: &CommandContext, name: &ResourceName) -> Result<()> {
     let publish = ConfigPublish::new(name, "{}".to_owned(), FileMetadata::default(), None);

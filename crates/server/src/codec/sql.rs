@@ -89,6 +89,7 @@ fn missing_footer(script: &[u8]) -> Option<&'static str> {
         ("-- MySQL dump", "-- Dump completed"),
         ("-- MariaDB dump", "-- Dump completed"),
         ("-- PostgreSQL database dump", "-- PostgreSQL database dump complete"),
+        ("-- PostgreSQL database cluster dump", "-- PostgreSQL database cluster dump complete"),
     ];
     let (_, footer) = formats.into_iter().find(|(header, _)| {
         lines().take(HEADER_LINES).any(|line| line.starts_with(header.as_bytes()))

@@ -246,6 +246,16 @@ fn dump_without_footer_is_reported() {
 }
 
 #[test]
+fn pg_dumpall_needs_more_than_the_footer_of_one_database() {
+    let footer = "-- PostgreSQL database cluster dump complete";
+    let start = "--\n-- PostgreSQL database cluster dump\n--\nSET standard_conforming_strings = on;\n\
+                 -- PostgreSQL database dump\n-- PostgreSQL database dump complete\n";
+    let dump = |end: &str| read(format!("{start}{end}\n").as_bytes()).unwrap();
+    assert_eq!(dump("").missing_footer, Some(footer));
+    assert_eq!(dump(footer).missing_footer, None);
+}
+
+#[test]
 fn expressions_are_bounded() {
     for prefix in ["(", "-", "NOT ", "concat("] {
         let deep = format!("{}1", prefix.repeat(100_000).replace("--", "- "));

@@ -61,7 +61,8 @@ async fn endpoint_set_removes_stored_headers_only_with_force() {
         ("", "(x-a, x-b, authorization)", "pass --keep-headers --keep-authorization if"),
         (" --authorization-file -", "(x-a, x-b)", "pass --keep-headers if"),
         (" --keep-headers", "(authorization)", "pass --keep-authorization if"),
-        (" --keep-authorization --header X-A:2", "(x-b)", "supply them again"),
+        (" --keep-authorization --header X-A:2", "(x-b)", "supply them again, or pass --force"),
+        (" --header X-A:2", "(x-b, authorization)", "pass --keep-authorization if"),
     ] {
         assert_contains(&set(flags).await.expect_failure(), &[lost, advice, "--force"]);
     }

@@ -96,19 +96,24 @@ async fn check_headers_kept(
         !request.keep_headers && !request.headers.keys().any(|it| it.eq_ignore_ascii_case(header))
     });
     let mut flags = Vec::new();
-    if !lost.is_empty() {
+    // This flag cannot be combined with supplied headers.
+    if !lost.is_empty() && request.headers.is_empty() {
         flags.push("--keep-headers");
     }
     if stored.has_authorization && !request.keep_authorization && request.authorization.is_none() {
         lost.push("authorization".to_owned());
         flags.push("--keep-authorization");
     }
+    let keep = if flags.is_empty() {
+        String::new()
+    } else {
+        format!(" pass {} if the URL is unchanged,", flags.join(" "))
+    };
     ensure!(
         lost.is_empty(),
-        "endpoint {name} would lose its stored headers ({}): supply them again, pass {} if the URL \
-         is unchanged, or pass --force to remove them",
-        lost.join(", "),
-        flags.join(" ")
+        "endpoint {name} would lose its stored headers ({}): supply them again,{keep} or pass \
+         --force to remove them",
+        lost.join(", ")
     );
     Ok(())
 }

@@ -53,3 +53,51 @@ async fn only_dry_runs_are_marked_when_they_fail_or_are_denied() {
     ];
     assert_eq!(records, expected);
 }
+
+#[tokio::test]
+async fn dry_runs_of_user_without_write_permission_are_marked() {
+    let auth = AuthCluster::start(1).await;
+    let token = auth.add_user("viewer", "dev:*:*", "r").await;
+    let deny = async |path: &str, content_type: &str, body: String| {
+        let headers = [("accessToken", token.as_str()), ("Content-Type", content_type)];
+        let sent = auth.cluster.client(0).send_bytes("POST", path, &headers, body.into());
+        assert_eq!(sent.await.unwrap().status, 403, "{path}");
+    };
+    let form = "application/x-www-form-urlencoded";
+    let large = "x".repeat(17 << 10);
+    for (is_dry_run, name) in [(true, "dry"), (false, "real")] {
+        let flag = format!("dry-run={is_dry_run}");
+        deny(&config_path("dev", name), form, format!("content=1&{flag}")).await;
+        let v2 = format!("/nacos/v2/cs/config?namespaceId=dev&group=v2&dataId={name}&{flag}");
+        deny(&v2, form, format!("content={large}")).await;
+        // The query names the denied resource, which tells the records apart.
+        let native = format!("/quorate/v1/rollouts?tenant=dev&group=json&dataId={name}");
+        deny(&native, "application/json", json!({"dryRun": is_dry_run}).to_string()).await;
+    }
+    let unread = json!({"dryRun": true, "note": large}).to_string();
+    deny("/quorate/v1/rollouts?tenant=dev&group=json&dataId=large", "application/json", unread)
+        .await;
+    let unsupported = "/nacos/v1/ns/instance?tenant=dev&groupName=g&serviceName=s&dry-run=true";
+    deny(unsupported, form, String::new()).await;
+
+    let text = admin_ok(&auth.cluster, &["audit", "--json", "--user", "viewer"]).await;
+    let found: Value = serde_json::from_str(&text).unwrap();
+    let writes = found["records"].as_array().unwrap().iter().filter(|it| it["action"] == "write");
+    let describe = |record: &Value| {
+        let fields = ["resource", "details"].map(|name| record[name].as_str());
+        fields.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    };
+    let mut records: Vec<_> = writes.map(describe).collect();
+    records.sort();
+    let expected = [
+        "dev:g:config/dry dryRun=true",
+        "dev:g:config/real",
+        "dev:g:naming/s",
+        "dev:json:config/dry dryRun=true",
+        "dev:json:config/large",
+        "dev:json:config/real",
+        "dev:v2:config/dry dryRun=true",
+        "dev:v2:config/real",
+    ];
+    assert_eq!(records, expected);
+}

@@ -12,7 +12,7 @@ use crate::platform::recent_map::RecentMap;
 
 /// Maximum number of pairs of a client and a denied key on one node.
 const MAX_DENIALS: usize = 20_000;
-/// Maximum size of a body that is parsed only to name the keys of a denied request.
+/// Maximum size of a body that is parsed only to describe a denied request.
 pub(crate) const MAX_DENIED_BODY_BYTES: usize = 16 * 1024;
 
 /// A [`ResourcePath`] that owns its parts.

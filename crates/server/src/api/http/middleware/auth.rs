@@ -16,7 +16,7 @@ use quorate_core::capacity::{PoolExhausted, Tenant};
 
 use super::audit_hook::{AuditGuard, is_replicated};
 use super::response_future::ResponseFuture;
-use super::{dispatch, requested_keys};
+use super::{denied_dry_run, dispatch, requested_keys};
 use crate::api::client_connections;
 use crate::api::http::request::sender::Client;
 use crate::api::http::request::{body, client_address, credentials};
@@ -312,12 +312,17 @@ where
 {
     let (parts, body) = request.into_parts();
     let is_small = body.size_hint().upper().is_some_and(|it| it <= MAX_DENIED_BODY_BYTES as u64);
-    let form = if is_small && body::has_form(&parts.headers) {
+    let is_relevant =
+        body::has_form(&parts.headers) || denied_dry_run::has_json_flag(route_spec.route);
+    let buffered = if is_small && is_relevant {
         body::read_unauthenticated(&app, body, parts.uri.path()).await.ok()
     } else {
         None
     };
-    let keys = requested_keys::find(&parts, &form.map(|it| it.bytes.clone()).unwrap_or_default());
+    let bytes = buffered.map(|it| it.bytes.clone()).unwrap_or_default();
+    let keys = requested_keys::find(&parts, &bytes);
+    let is_dry_run = denied_dry_run::is_requested(route_spec, &parts, &bytes);
+    let caller = if is_dry_run { caller.for_dry_run() } else { caller };
     let denied = caller.deny_all_keys(route_spec.required_access, &keys);
     let is_basic = ignores_basic(&parts.headers, route_spec.required_access);
     dispatch::finish(&app, route_spec, denial_response(&app, denied, is_basic, parts.uri.path()))

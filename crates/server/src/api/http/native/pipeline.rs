@@ -10,7 +10,7 @@
 //! - [`reply`]: its responses and errors.
 //! - [`dry_run`]: the mark of a dry run in the audit log.
 
-mod dry_run;
+pub(crate) mod dry_run;
 pub(crate) mod options;
 pub(crate) mod parameters;
 pub(crate) mod reply;

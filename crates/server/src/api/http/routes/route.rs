@@ -33,9 +33,17 @@ pub(in crate::api::http) struct RouteSpec {
 impl RouteSpec {
     /// Returns the access that a request needs. A caller who may only read can get a plan.
     pub(in crate::api::http) fn access_for(&self, caller: &Caller, query: &str) -> RequiredAccess {
-        let is_plan = matches!(self.route, HandlerId::Native(it) if it.options.has_plan)
-            && query.split('&').any(|pair| pair == "plan=true");
-        if is_plan && !caller.is_denied_all_keys(READ) { READ } else { self.required_access }
+        if self.is_plan(query) && !caller.is_denied_all_keys(READ) {
+            READ
+        } else {
+            self.required_access
+        }
+    }
+
+    /// Returns whether a request asks for a plan, and so cannot write.
+    pub(in crate::api::http) fn is_plan(&self, query: &str) -> bool {
+        matches!(self.route, HandlerId::Native(it) if it.options.has_plan)
+            && query.split('&').any(|pair| pair == "plan=true")
     }
 
     /// Returns whether a large response needs a reservation in the memory budget. Responses to

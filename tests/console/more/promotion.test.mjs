@@ -122,6 +122,27 @@ test("a secret that the target does not mask is promoted or cloned only with Pub
   await close();
 });
 
+test("a hidden config is cloned only with Publish anyway, unless the target hides it too", async () => {
+  for (const namespace of ["vault", "safe", "bare"]) await createNamespace(world.server, namespace);
+  for (const namespaceId of ["vault", "safe"])
+    await world.server.publish("secrets.json", '{"configs": ["*/door.yml"]}', { groupName: "QUORATE", namespaceId });
+  await publish("vault", "door.yml", "door: sesame\n");
+  for (const target of ["bare", "safe"]) {
+    const { page, close } = await world.enter(`/console/compare?ns=vault&with=${target}`);
+    await page.getByRole("row", { name: "door.yml" }).getByRole("checkbox").check();
+    await button(page, `Clone 1 to ${target}`).click();
+    const form = page.getByRole("dialog");
+    const confirm = form.locator("[type=submit]");
+    if (target === "bare") {
+      await form.getByText("would see them: door.yml").waitFor();
+      assert.ok(await confirm.isDisabled());
+      await checkbox(form, "Publish anyway").check();
+    }
+    await confirm.click({ trial: true });
+    await close();
+  }
+});
+
 test("configs that the user may only read masked are listed as not compared", async () => {
   const permissions = { "left:*:config/same.yml": "r", "right:*:config/other.yml": "r" };
   for (const namespace of ["left", "right"]) {

@@ -152,3 +152,37 @@ async fn secret_that_target_does_not_mask_needs_force() {
     masked.cli("nacos", copy).await.expect_success();
     assert_eq!(masked.stored("prod/g/own.yml").await, source);
 }
+
+#[tokio::test]
+async fn copy_of_hidden_config_that_target_would_show_needs_force() {
+    let masked = MaskedCluster::start().await;
+    let rules = r#"{"configs": ["g/vault.*"]}"#;
+    for namespace in ["dev", "strict"] {
+        masked.put(&format!("tenant={namespace}&group=QUORATE&dataId=secrets.json"), rules).await;
+    }
+    masked.put("tenant=dev&group=g&dataId=vault.yml", "door: sesame\n").await;
+    masked.put("tenant=dev&group=g&dataId=vault.txt", "sesame").await;
+    let cause = "is hidden whole";
+    for names in [
+        "dev/g/vault.yml --to prod",
+        "dev/g/vault.yml --to prod --dry-run",
+        "dev/g/vault.yml --to prod --reveal",
+        "dev/g/vault.yml dev/g/renamed.yml",
+        "dev/g/cipher-AES-a.properties dev/g/a.properties",
+    ] {
+        let output = masked.cli("nacos", &format!("config copy {names}")).await;
+        let text = format!("{}{}", output.stdout, output.stderr);
+        assert!(output.code == Some(1) && text.contains(cause), "{names}: {text}");
+    }
+    assert_eq!(masked.stored("prod/g/vault.yml").await, "");
+
+    // The target hides the copy by its own rule, or because it cannot be parsed.
+    for names in ["dev/g/vault.yml --to strict", "dev/g/vault.txt --to prod"] {
+        masked.cli("nacos", &format!("config copy {names}")).await.expect_success();
+    }
+    let forced = masked.cli("nacos", "config copy dev/g/vault.yml --to prod --force").await;
+    assert!(forced.success && forced.stderr.contains(cause), "{forced:?}");
+    // The target shows this content already.
+    masked.put("tenant=dev&group=g&dataId=vault.yml&desc=new", "door: sesame\n").await;
+    masked.cli("nacos", "config copy dev/g/vault.yml --to prod --overwrite").await.expect_success();
+}

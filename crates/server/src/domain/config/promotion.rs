@@ -22,7 +22,7 @@ use self::comparison::{PlanVisibility, TextComparison};
 use self::plan::{KeySelection, MalformedMapping, PromotionObstacle, PromotionPlan};
 use super::masking::rules::{SecretPatterns, SecretRules};
 use super::masking::write_check::is_client_encrypted;
-use super::masking::{ConfigMasking, NamespaceSecrets, RevealAuditor};
+use super::masking::{ConfigMasking, ContentVersion, NamespaceSecrets, RevealAuditor};
 use crate::auth::{Allowed, Read};
 use crate::document::format::DocumentFormat;
 use crate::domain::operation::config_kind::ConfigKind;
@@ -58,11 +58,32 @@ impl KeyPromotion {
             None if maskings.iter().any(Option::is_some) => PlanVisibility::Masked,
             None => PlanVisibility::Unrestricted,
         };
+        let is_copy_unmasked = self.is_copy_unmasked(source, target, &maskings);
         let plan = self
             .compare(source, target, maskings, visibility)
             .unwrap_or_else(|it| PromotionPlan { obstacle: Some(it), ..PromotionPlan::default() });
         let target_md5 = target.map(|it| it.md5().to_string());
-        Some(PromotionPlan { source_md5: source.md5().to_string(), target_md5, ..plan })
+        let source_md5 = source.md5().to_string();
+        Some(PromotionPlan { is_copy_unmasked, source_md5, target_md5, ..plan })
+    }
+
+    /// Returns whether a copy would show content that the source hides whole, and that the target
+    /// does not show yet. Such a source has no list of changes that could carry the risk.
+    fn is_copy_unmasked(
+        &self,
+        source: &ConfigEntry,
+        target: Option<&ConfigEntry>,
+        [source_masking, target_masking]: &[Option<ConfigMasking>; 2],
+    ) -> bool {
+        let content_type = source.content_type();
+        let is_same =
+            target.is_some_and(|it| it.md5() == source.md5() && it.content_type() == content_type);
+        if is_same || !matches!(source_masking, Some(ConfigMasking::Hidden(_))) {
+            return false;
+        }
+        let copy = ContentVersion { content: source.content(), content_type };
+        let masking = target_masking.clone().unwrap_or_else(ConfigMasking::built_in);
+        masking.view(self.target.data_id(), &copy).hidden().is_none()
     }
 
     fn compare(

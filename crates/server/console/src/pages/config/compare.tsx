@@ -119,6 +119,12 @@ async function findSecrets(it: Difference, signal: AbortSignal): Promise<KeyChan
   if (it.source === undefined || it.source.md5 === it.target?.md5) return [];
   if (!isPromotable(it)) return undefined;
   const plan = await planPromotion(it.source, it, { keys: [] }, signal).catch(() => undefined);
+  // The whole config is the secret.
+  if (plan?.isCopyUnmasked) {
+    return [
+      { key: it.id, kind: "added", source: null, target: null, isSecret: true, isSelected: true, risks: ["unmasked"] },
+    ];
+  }
   return plan?.obstacle === null ? plan.changes.filter((change) => change.isSecret) : undefined;
 }
 

@@ -149,6 +149,10 @@ pub struct PromotionPlan {
     /// Messages about those placeholders, and about a selection without `keys`. Omitted if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Whether the source is hidden whole, and the target's masked view would show a copy of it.
+    /// Omitted if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_copy_unmasked: bool,
     /// The target before and after.
     pub diff: Option<ContentDiff>,
     /// The content to publish, with its secrets. Null without withContent, or if nothing is

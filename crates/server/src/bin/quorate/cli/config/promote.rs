@@ -188,12 +188,13 @@ fn unmasked_secrets<'a>(
     to: &ResourceName,
     changes: impl Iterator<Item = &'a KeyChange>,
 ) -> Vec<CommandMistake> {
-    let mistake = |change: &KeyChange| CommandMistake {
-        name: to.clone(),
-        cause: report::risk(&change.key, KeyRisk::Unmasked),
-        advice: "To publish it unmasked, pass --force".to_owned(),
-    };
-    changes.filter(|it| it.risks.contains(&KeyRisk::Unmasked)).map(mistake).collect()
+    let unmasked = changes.filter(|it| it.risks.contains(&KeyRisk::Unmasked));
+    unmasked.map(|it| exposure(to, report::risk(&it.key, KeyRisk::Unmasked))).collect()
+}
+
+fn exposure(to: &ResourceName, cause: String) -> CommandMistake {
+    let advice = "To publish it unmasked, pass --force".to_owned();
+    CommandMistake { name: to.clone(), cause, advice }
 }
 
 /// Fails if the target namespace has the source's counterpart under another name than `to`.
@@ -310,7 +311,15 @@ pub(super) async fn copy(ctx: &CommandContext, args: &CopyConfigArgs) -> Result<
         let after = StoredSide { name: &from, label: &from.to_string(), version: "current" };
         diff = ctx.stored_diff(before, after).await?;
     }
-    let mistakes = unmasked_secrets(&to, plan.changes.iter());
+    let mistakes = if plan.is_copy_unmasked {
+        let cause = format!(
+            "{from} is hidden whole, but users with masked read permission would see {to}. Add it to \
+             \"configs\" in the target's QUORATE/secrets.json"
+        );
+        vec![exposure(&to, cause)]
+    } else {
+        unmasked_secrets(&to, plan.changes.iter())
+    };
     let change = AtomicPlan::single(change, false);
     args.common.submit(ctx, &to, change, mistakes, String::new(), &diff).await
 }

@@ -225,7 +225,7 @@ test("the diff marks breaking changes, in both languages", async () => {
   await close();
 });
 
-test("a version is made the latest, and deleting it keeps the others", async () => {
+test("a version is made the latest, and is deleted only if a single older one takes its place", async () => {
   await releaseTwoVersions("pruned");
   const { page, close } = await world.enter(`${DETAIL}pruned&version=1.0&tab=versions`);
   await button(page.getByRole("row", { name: /^1\.0/ }), "Set as latest").click();
@@ -236,8 +236,23 @@ test("a version is made the latest, and deleting it keeps the others", async () 
   assert.deepEqual([promoted.version, promoted.toolSpec.tools], ["1.0", ORDER_TOOLS[0]]);
   await button(page.getByRole("row", { name: /^1\.0\s*Latest/ }), "Delete version").click();
   const deletion = dialog(page, "Delete version 1.0?");
-  await assertConfirmation(deletion, "Delete version", ["public", "pruned", "Version 2.0 becomes the latest."]);
+  await assertConfirmation(deletion, "Delete version", ["public", "pruned", "Clients would get version 2.0."]);
+  assert.ok(await button(deletion, "Delete version").isDisabled());
+  await submit(deletion, "Cancel");
+
+  await releaseMcp(server, "pruned", "3.0", { isFirst: false });
+  await page.goto(`${DETAIL}pruned&tab=versions`);
+  const deleteRow = (name) => button(page.getByRole("row", { name }), "Delete version").click();
+  const rollback = dialog(page, "Delete version 3.0?");
+  await deleteRow(/^3\.0\s*Latest/);
+  assert.ok(await button(rollback, "Delete version").isDisabled());
+  await submit(rollback, "Cancel");
+  await deleteRow(/^1\.0/);
   await submit(deletion, "Delete version");
+  await page.getByRole("row", { name: /^1\.0/ }).waitFor({ state: "detached" });
+  await deleteRow(/^3\.0\s*Latest/);
+  await assertConfirmation(rollback, "Delete version", ["Version 2.0 becomes the latest."]);
+  await submit(rollback, "Delete version");
   await page.getByRole("row", { name: /^2\.0\s*Latest/ }).waitFor();
   await page.goto(`${DETAIL}pruned&version=1.0`);
   await page.getByRole("link", { name: "Open the latest version" }).click();

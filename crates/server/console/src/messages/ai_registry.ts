@@ -76,6 +76,10 @@ export const AI_REGISTRY = {
     "指定此版本的客户端将无法再获取它，其他版本不受影响。",
   ],
   aiSuccessor: ["Version {version} becomes the latest.", "版本 {version} 将成为最新版本。"],
+  aiNeedsSuccessor: [
+    "Clients would get version {version}. Set another version as the latest first.",
+    "客户端将切换到版本 {version}。请先将其他版本设为最新版本。",
+  ],
   aiVersionDeleted: ["Deleted version {version} of {name}.", "已删除 {name} 的版本 {version}。"],
   aiDeleteAll: ["Delete all versions", "删除全部版本"],
   aiDeleteTitle: ["Delete {name}?", "删除 {name}？"],

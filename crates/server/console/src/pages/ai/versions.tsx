@@ -117,6 +117,10 @@ export function DeleteDialog({ item, version, listPage, remove, onDone, onClose 
   const { name, versions } = item;
   const [successor] = version === undefined ? [] : versions.filter((it) => it.version !== version);
   const isLatest = versions.some((it) => it.version === version && it.isLatest);
+  // The server promotes the version that was added last, which may be unreviewed unless it is the only other one and
+  // preceded the latest. The CLI has the same rule, because the Nacos route that both use must accept the deletion.
+  const isRollback = versions.length === 2 && versions[0]?.version === version;
+  const needsSuccessor = isLatest && successor !== undefined && !isRollback;
   const confirm = async (policy: PolicyPath) => {
     await remove(item, version, policy);
     if (successor === undefined) navigate(listHref(listPage));
@@ -132,11 +136,14 @@ export function DeleteDialog({ item, version, listPage, remove, onDone, onClose 
       action={t(version === undefined ? "aiDeleteAll" : "aiDeleteVersion")}
       facts={version === undefined ? [...versionFacts(item), count] : versionFacts(item, version)}
       isDangerous
+      isReady={!needsSuccessor}
       onDone={confirm}
       onClose={onClose}
     >
       <p>{successor === undefined ? t("aiDeleteAllText", { name }) : t("aiDeleteVersionText")}</p>
-      {successor !== undefined && isLatest && <p>{t("aiSuccessor", { version: successor.version })}</p>}
+      {successor !== undefined && isLatest && (
+        <p>{t(needsSuccessor ? "aiNeedsSuccessor" : "aiSuccessor", { version: successor.version })}</p>
+      )}
     </WriteDialog>
   );
 }

@@ -140,6 +140,17 @@ test("an application is green only if all of its configurations are current", as
   await close();
 });
 
+test("the list of applications is not green for one with an outdated configuration", async () => {
+  const { page, close } = await enterAs(world, "developer", "/console/clients");
+  const application = (name) => page.getByRole("row").filter({ has: page.getByRole("link", { name, exact: true }) });
+  const tones = (name) => application(name).locator(".dot").evaluateAll((all) => all.map((it) => it.className));
+  await application("payments").getByText("With an outdated configuration: 1").waitFor(POLLED);
+  assert.deepEqual(await tones("payments"), ["dot neutral", "dot warn"]);
+  // This application does not listen either, but has read the current version.
+  assert.deepEqual(await tones("reports"), ["dot good"]);
+  await close();
+});
+
 test("after a node restart, every page still shows the outdated file of a process that reconnected", async () => {
   await world.server.restart();
   await processes.get("payments").reconnect();

@@ -66,7 +66,7 @@ impl SdkConnection {
         assert!(self.request("ConfigBatchListenRequest", &body).await.is_success());
     }
 
-    async fn request(&mut self, kind: &str, body: &Value) -> GrpcMessage {
+    pub(super) async fn request(&mut self, kind: &str, body: &Value) -> GrpcMessage {
         self.grpc.request_as(&self.token, kind, body).await.unwrap()
     }
 

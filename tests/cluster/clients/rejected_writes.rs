@@ -1,6 +1,7 @@
 //! The writes of applications that a policy or a validation rule rejects.
 
-use serde_json::Value;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
 
 use super::diagnosis::assert_contains;
 use super::fixture::SdkConnection;
@@ -86,4 +87,52 @@ async fn rejection_is_a_problem_only_if_sdk_hides_it() {
     admin_ok(&auth.cluster, &["namespace", "unfreeze", "dev"]).await;
     assert_eq!(send(sdk, "POST", v2).await, 200);
     expect_rejections(&auth, "nacos", &all[..2]).await;
+}
+
+fn mcp_server(name: &str) -> Value {
+    json!({"name": name, "protocol": "stdio", "versionDetail": {"version": "1"}})
+}
+
+fn agent_card(name: &str) -> Value {
+    json!({"name": name, "version": "1", "url": "http://127.0.0.1:1/",
+        "preferredTransport": "JSONRPC", "protocolVersion": "0.3.0"})
+}
+
+#[tokio::test]
+async fn rejected_release_of_mcp_server_or_agent_is_a_problem_until_it_is_written() {
+    let auth = AuthCluster::start(1).await;
+    auth.cluster.wait_for_feature_level().await;
+    admin_ok(&auth.cluster, &["namespace", "create", "dev"]).await;
+    let node = &auth.cluster.nodes()[0];
+    let mut app = SdkConnection::open(node, "127.0.3.1", "orders", auth.token("dev")).await;
+    let mut release = async |kind: &str, field: &str, document: Value| {
+        app.request(kind, &json!({"namespaceId": "dev", field: document})).await.is_success()
+    };
+    let post = async |agent: &str, route: &str, field: &str, document: Value| {
+        let headers = [("accessToken", auth.token("dev")), ("User-Agent", agent)];
+        let document = utf8_percent_encode(&document.to_string(), NON_ALPHANUMERIC).to_string();
+        let path = format!("/nacos/v3/admin/ai/{route}?namespaceId=dev&{field}={document}");
+        auth.cluster.client(0).call_with("POST", &path, &headers).await.unwrap().status
+    };
+    let sdk = "Nacos-Java-Client:v3.1.0";
+    assert!(release("ReleaseAgentCardRequest", "agentCard", agent_card("old")).await);
+    admin_ok(&auth.cluster, &["namespace", "freeze", "dev", "--for", "1h"]).await;
+    // Every replica releases the existing version again when it starts.
+    assert!(release("ReleaseAgentCardRequest", "agentCard", agent_card("old")).await);
+    assert_eq!(post("curl/8.5.0", "a2a", "agentCard", agent_card("script")).await, 409);
+    expect_rejections(&auth, "nacos", &[]).await;
+
+    assert!(!release("ReleaseAgentCardRequest", "agentCard", agent_card("a")).await);
+    assert_eq!(post(sdk, "a2a", "agentCard", agent_card("b")).await, 409);
+    assert_eq!(post(sdk, "mcp", "serverSpecification", mcp_server("c")).await, 409);
+    assert!(!release("ReleaseMcpServerRequest", "serverSpecification", mcp_server("d")).await);
+    let all = ["a", "b", "c", "d"].map(|name| format!("policy dev:DEFAULT_GROUP:ai/{name}"));
+    let all = all.each_ref().map(String::as_str);
+    expect_rejections(&auth, "nacos", &all).await;
+    expect_rejections(&auth, "one", &[]).await;
+
+    admin_ok(&auth.cluster, &["namespace", "unfreeze", "dev"]).await;
+    assert!(release("ReleaseAgentCardRequest", "agentCard", agent_card("a")).await);
+    assert!(release("ReleaseMcpServerRequest", "serverSpecification", mcp_server("d")).await);
+    expect_rejections(&auth, "nacos", &all[1..3]).await;
 }

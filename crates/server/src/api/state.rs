@@ -217,7 +217,7 @@ impl App {
         key: &GroupKey,
         failure: &OperationError,
     ) {
-        self.client_activity.rejected_writes.record(&self.node, writer, key, failure);
+        self.client_activity.rejected_writes.record(&self.node, writer, key, key, failure);
     }
 
     /// Checks the host name of a request against the current auth mode: see [`HostFilter::check`].
@@ -265,12 +265,13 @@ impl App {
         let min = 2 * limits.body_bytes;
         let rate_limiter = RateLimiters::new(limits.requests_per_user, limits.requests_per_address);
         let switches = SwitchCache::new(limits.poll_hold_min);
+        let client_activity = ClientActivity::new();
 
         Self {
             shared: Arc::new(AppState {
                 timeline: Arc::new(ServiceTimeline::new(Arc::clone(&naming))),
                 connections: ClientConnections::new(limits.connection_limiter.clone()),
-                ai: AiRegistry::new(node.clone()),
+                ai: AiRegistry::new(node.clone(), Arc::clone(&client_activity.rejected_writes)),
                 node,
                 backup,
                 ai_settings,
@@ -288,7 +289,7 @@ impl App {
                 rate_limiter,
                 http_failover: Arc::default(),
                 switches,
-                client_activity: ClientActivity::new(),
+                client_activity,
                 auth,
                 audit,
                 self_ip,

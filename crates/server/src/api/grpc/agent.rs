@@ -90,10 +90,12 @@ pub(super) async fn release(context: RequestContext<'_>, fields: &JsonFields) ->
             is_latest: flag(fields, "setAsLatest")?,
         };
         let source = author(context);
+        let writer = context.connection.config_writer();
         let write = AiWrite {
             name: &name,
             caller: context.caller,
             source: &source,
+            writer: Some(&writer),
             path: &PolicyPath::Direct,
             deadline: app.deadline(),
         };

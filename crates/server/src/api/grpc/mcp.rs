@@ -68,10 +68,12 @@ pub(super) async fn release(context: RequestContext<'_>, fields: &JsonFields) ->
         let name = context.caller.authorize(specification.name.clone())?;
         let make_latest = specification.is_latest || app.ai_settings.promotes_releases;
         let source = author(context);
+        let writer = context.connection.config_writer();
         let write = AiWrite {
             name: &name,
             caller: context.caller,
             source: &source,
+            writer: Some(&writer),
             path: &PolicyPath::Direct,
             deadline: app.deadline(),
         };

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::error::AiError;
 use crate::audit::Actor;
 use crate::auth::{Administer, AiName, Allowed, Caller, Write};
+use crate::domain::clients::model::rejected_writes::ConfigWriter;
 use crate::domain::config::propose::propose_or_bypass;
 use crate::domain::config::{atomic_changes, check_fields, stored_metadata};
 use crate::domain::operation::error::Subject;
@@ -29,6 +30,8 @@ pub(crate) struct AiWrite<'a> {
     pub(crate) name: &'a Allowed<Write, AiName>,
     pub(crate) caller: &'a Caller,
     pub(crate) source: &'a WriteSource,
+    /// The client for which a rejection is reported. `None` on a route that no SDK uses.
+    pub(crate) writer: Option<&'a ConfigWriter>,
     pub(crate) path: &'a PolicyPath,
     pub(crate) deadline: Instant,
 }
@@ -145,6 +148,13 @@ pub(super) struct ConditionalChanges {
 }
 
 impl ConditionalChanges {
+    /// Returns a document whose next change shows that the name was written. Operations put the version
+    /// index last, unless they delete it.
+    pub(super) fn representative_key(&self) -> Option<GroupKey> {
+        let last_put = self.items.iter().rfind(|item| matches!(item, ChangeItem::Publish(_)));
+        last_put.or_else(|| self.items.last()).map(|item| item.key().clone())
+    }
+
     /// Checks the changes like any config write, and proposes them as one command or one rollout.
     /// Returns the rollout's ID.
     pub(super) async fn commit(

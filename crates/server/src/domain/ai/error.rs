@@ -149,6 +149,14 @@ impl AiError {
         Self::Blocked { message, failure: Box::new(failure) }
     }
 
+    /// Returns the failure of the underlying read or write, if that is the cause.
+    pub(super) fn operation_failure(&self) -> Option<&OperationError> {
+        if let Self::Blocked { failure, .. } = self {
+            return Some(failure.as_ref());
+        }
+        if let Self::Failed(failure) = self { Some(failure) } else { None }
+    }
+
     /// Returns the message for the client. It reports an unknown write outcome as such.
     pub(crate) fn client_message(&self) -> String {
         let message =

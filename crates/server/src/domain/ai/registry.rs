@@ -1,8 +1,10 @@
 //! A node's state for the AI registry, and the read-modify-write loop of all its writes.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::key::GroupKey;
 use quorate_core::store::State;
 use quorate_raft::node::Node;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -13,6 +15,7 @@ use super::documents::{JsonMap, encode, parsed_bytes};
 use super::error::AiError;
 use super::name_index::McpNameIndex;
 use crate::auth::{Action, AiName};
+use crate::domain::clients::model::rejected_writes::RejectedWrites;
 use crate::domain::config::masking::rejection::without_details;
 use crate::domain::operation::error::OperationError;
 use crate::domain::operation::propose::is_conflict;
@@ -37,10 +40,11 @@ pub(crate) struct AiRegistry {
     write_queues: Box<[Semaphore]>,
     hasher: RandomState,
     pub(crate) pending: Budget,
+    rejected_writes: Arc<RejectedWrites>,
 }
 
 impl AiRegistry {
-    pub(crate) fn new(node: Node) -> Self {
+    pub(crate) fn new(node: Node, rejected_writes: Arc<RejectedWrites>) -> Self {
         let write_queues = (0..WRITE_QUEUES).map(|_| Semaphore::new(1)).collect();
         Self {
             node,
@@ -48,6 +52,7 @@ impl AiRegistry {
             write_queues,
             hasher: RandomState::new(),
             pending: Budget::new("pending AI registry writes", PENDING_MEMORY),
+            rejected_writes,
         }
     }
 
@@ -95,7 +100,12 @@ impl AiRegistry {
         loop {
             let (changes, output) = attempt().await?;
             let commit_by = deadline.max(Instant::now() + MIN_COMMIT_TIMEOUT);
-            match changes.commit(&self.node, AiWrite { deadline: commit_by, ..write }).await {
+            let key = changes.representative_key();
+            let result = changes.commit(&self.node, AiWrite { deadline: commit_by, ..write }).await;
+            if let (Err(error), Some(key)) = (&result, &key) {
+                self.record_failure(write, key, error);
+            }
+            match result {
                 Ok(rollout) => return Ok(AiWritten { output, rollout }),
                 // A rejection is reported after this node has applied it, so the next attempt sees
                 // the conflicting write.
@@ -112,6 +122,14 @@ impl AiRegistry {
             let jitter_ms = self.hasher.hash_one(Instant::now()) % backoff_ms;
             sleep(Duration::from_millis(jitter_ms)).await;
             backoff_ms = (backoff_ms * 2).min(MAX_BACKOFF_MS);
+        }
+    }
+
+    /// Remembers a failed write for the diagnosis of its client, until the document `key` changes.
+    fn record_failure(&self, write: AiWrite<'_>, key: &GroupKey, error: &AiError) {
+        if let (Some(writer), Some(failure)) = (write.writer, error.operation_failure()) {
+            let name: &AiName = write.name;
+            self.rejected_writes.record(&self.node, writer.clone(), name, key, failure);
         }
     }
 

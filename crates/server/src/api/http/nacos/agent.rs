@@ -113,11 +113,13 @@ async fn publish(request: &AiRequest, mode: AgentReleaseMode) -> Result<Response
         is_latest: request.flag("setAsLatest", false)?,
     };
     let source = request.write_source()?;
+    let writer = request.writer();
     let path = request.policy_path(&name)?;
     let write = AiWrite {
         name: &name,
         caller: &request.client.caller,
         source: &source,
+        writer: Some(&writer),
         path: &path,
         deadline: request.app.deadline(),
     };
@@ -135,11 +137,13 @@ async fn remove(request: &AiRequest) -> Result<Response, ApiError> {
         return Err(ApiError::invalid(advice));
     }
     let source = request.write_source()?;
+    let writer = request.writer();
     let path = request.policy_path(&name)?;
     let write = AiWrite {
         name: &name,
         caller: &request.client.caller,
         source: &source,
+        writer: Some(&writer),
         path: &path,
         deadline: request.app.deadline(),
     };

@@ -28,6 +28,7 @@ use crate::domain::ai::changes::PolicyPath;
 use crate::domain::ai::documents::shortened;
 use crate::domain::ai::error::AiError;
 use crate::domain::ai::listing::{AiPageRequest, NameFilter};
+use crate::domain::clients::model::rejected_writes::ConfigWriter;
 use crate::domain::config::{Consistency, await_consistency, read_note};
 use crate::platform::blocking::LARGE_BYTES;
 
@@ -215,6 +216,11 @@ impl AiRequest {
         let user = self.client.caller.author_name(self.text("srcUser")?.or(username));
         let ip = client_address::author_address(&self.client, &self.parts.headers);
         Ok(WriteSource { user, ip, note: read_note(self.text("note")?.as_deref()) })
+    }
+
+    /// Returns the client for which a rejected write is reported.
+    pub(crate) fn writer(&self) -> ConfigWriter {
+        client_address::config_writer(&self.client, &self.parts.headers)
     }
 
     /// Returns whether a write is direct, a request for approval or an emergency.

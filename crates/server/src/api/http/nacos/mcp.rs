@@ -151,9 +151,16 @@ async fn publish(request: &AiRequest, mode: SaveMode) -> Result<AiWritten<String
     request.audit(&specification.name, Some(&specification.version));
     let name = caller.authorize(specification.name.clone())?;
     let source = request.write_source()?;
+    let writer = request.writer();
     let path = request.policy_path(&name)?;
-    let write =
-        AiWrite { name: &name, caller, source: &source, path: &path, deadline: app.deadline() };
+    let write = AiWrite {
+        name: &name,
+        caller,
+        source: &source,
+        writer: Some(&writer),
+        path: &path,
+        deadline: app.deadline(),
+    };
     Ok(save(&app.ai, caller, write, &specification, mode).await?)
 }
 
@@ -168,12 +175,14 @@ async fn remove(request: &AiRequest) -> Result<Response, ApiError> {
     }
     let name = authorized_name(request, id.as_deref())?;
     let source = request.write_source()?;
+    let writer = request.writer();
     request.audit(&name, version.as_deref());
     let path = request.policy_path(&name)?;
     let write = AiWrite {
         name: &name,
         caller: &request.client.caller,
         source: &source,
+        writer: Some(&writer),
         path: &path,
         deadline,
     };

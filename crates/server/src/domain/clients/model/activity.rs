@@ -45,7 +45,7 @@ pub(crate) struct ClientActivity {
     pub(super) started_ms: u64,
     /// The signatures of the open connections.
     pub(crate) signatures: SignatureTable,
-    pub(crate) rejected_writes: RejectedWrites,
+    pub(crate) rejected_writes: Arc<RejectedWrites>,
     contacts: ActivityTable<Contact, ContactTimes>,
     /// The last long poll of each client, by the hash of what the watch index knows about a poll.
     polls: FactStore<16>,
@@ -64,7 +64,7 @@ impl ClientActivity {
         Self {
             started_ms: clock::unix_ms(),
             signatures: SignatureTable::default(),
-            rejected_writes: RejectedWrites::default(),
+            rejected_writes: Arc::default(),
             contacts: Mutex::default(),
             polls: FactStore::default(),
             closed: FactStore::default(),

@@ -1,7 +1,8 @@
-//! The config writes of SDKs that this node has rejected although their user may write.
+//! The writes of configs, MCP servers and agents by SDKs that this node has rejected although their
+//! user may write.
 //!
-//! An SDK returns `false` for such a write, which applications often ignore. Other HTTP clients get the
-//! reason in the response, and are not recorded.
+//! An SDK returns `false` or an error for such a write, which applications often ignore. Other HTTP
+//! clients get the reason in the response, and are not recorded.
 
 use std::net::IpAddr;
 
@@ -12,7 +13,7 @@ use quorate_core::store::State;
 use quorate_core::time::Revision;
 use quorate_raft::node::Node;
 
-use crate::auth::{Action, ClientDenial, RequestedKey, ResourceKind};
+use crate::auth::{Action, ClientDenial, RequestedKey, Resource};
 use crate::domain::clients::client_identity::ClientIdentity;
 use crate::domain::clients::finding::WriteRejection;
 use crate::domain::clients::sdk;
@@ -24,6 +25,7 @@ use crate::platform::recent_map::RecentMap;
 const MAX_REJECTIONS: usize = 10_000;
 
 /// The sender of a write.
+#[derive(Clone)]
 pub(crate) struct ConfigWriter {
     pub(crate) client: ClientIdentity,
     /// The verified address, which can differ from the one that the client reports.
@@ -62,11 +64,13 @@ impl LastRejection {
 pub(crate) struct RejectedWrites(Mutex<RecentMap<ClientDenial, LastRejection, MAX_REJECTIONS>>);
 
 impl RejectedWrites {
-    /// Records a failed write, if an SDK sent it and a retry would fail too.
+    /// Records a failed write, if an SDK sent it and a retry would fail too. It is reported as a
+    /// write of `resource`, until the config `key` changes.
     pub(crate) fn record(
         &self,
         node: &Node,
         writer: ConfigWriter,
+        resource: &impl Resource,
         key: &GroupKey,
         failure: &OperationError,
     ) {
@@ -74,7 +78,9 @@ impl RejectedWrites {
         let Some(cause) = cause(failure).filter(|_| !sdk::language(&client.sdk).is_empty()) else {
             return;
         };
-        let Some(requested) = RequestedKey::new(ResourceKind::Config, key.parts().map(Some)) else {
+        let path = resource.resource_path();
+        let parts = [path.namespace, path.group, path.name].map(Some);
+        let Some(requested) = RequestedKey::new(path.kind, parts) else {
             return;
         };
         let denial = ClientDenial {

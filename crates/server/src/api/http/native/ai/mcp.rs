@@ -215,6 +215,7 @@ pub(crate) async fn update(request: NativeRequest) -> NativeResult<Json<McpUpdat
         name: &allowed,
         caller: request.caller(),
         source: &source,
+        writer: None,
         path: &path,
         deadline: app.deadline(),
     };

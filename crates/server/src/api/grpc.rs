@@ -17,6 +17,7 @@ mod connection_index;
 mod connection_services;
 pub(crate) mod disconnect;
 mod driver;
+mod extra_streams;
 pub(crate) mod failover;
 mod fuzzy_watch;
 mod handler_context;
@@ -63,6 +64,7 @@ use self::connection::{Connection, Setup, SetupResult};
 use self::connection_index::ConnectionIndex;
 use self::disconnect::RESET_TIMEOUT;
 use self::driver::ConnectionDriver;
+use self::extra_streams::ExtraStreams;
 use self::failover::GrpcFailover;
 use self::fuzzy_watch::FuzzyPatterns;
 use self::lock::wait_queue::{self, LockWaitQueue};
@@ -70,6 +72,7 @@ use self::outbox::ConnectionHealth;
 use self::outbox::topic::Module;
 use self::push_scheduler::PushScheduler;
 use super::state::App;
+use crate::domain::cluster::health::RaisedAlarm;
 use crate::platform::tls::{AcceptedStream, Protocol};
 
 /// Interval of the maintenance pass over all connections.
@@ -97,6 +100,7 @@ pub(crate) struct GrpcState {
     /// Number of registered connections per reported client IP.
     by_ip: Mutex<HashMap<String, usize>>,
     index: Mutex<ConnectionIndex>,
+    extra_streams: ExtraStreams,
     patterns: FuzzyPatterns,
     /// The clients that wait for locks.
     lock_waiters: LockWaitQueue,
@@ -209,6 +213,11 @@ impl Server {
         own.cloned().chain(self.app.capacity_pools()).collect()
     }
 
+    /// Returns an alarm while several clients share one connection.
+    pub(crate) fn shared_connection_alarm(&self) -> Option<RaisedAlarm> {
+        self.extra_streams.alarm()
+    }
+
     pub(crate) fn new(app: App, max_per_ip: usize) -> Self {
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(GrpcState {
@@ -217,6 +226,7 @@ impl Server {
             is_stopping: AtomicBool::new(false),
             by_ip: Mutex::default(),
             index: Mutex::default(),
+            extra_streams: ExtraStreams::default(),
             patterns: FuzzyPatterns::default(),
             lock_waiters: LockWaitQueue::default(),
             failover: Mutex::default(),

@@ -181,7 +181,9 @@ async fn handle(node: &Node, server: &Server, query: &[u8]) -> Result<Vec<u8>, Q
             let is_leader = node.status().role == Role::Leader;
             LEADER_STATUS.encode(&is_leader.then(|| describe(node)))
         }
-        PeerQuery::Alarms => ALARMS.encode(&health::local_alarms(node)),
+        PeerQuery::Alarms => {
+            ALARMS.encode(&health::local_alarms(node, server.shared_connection_alarm()))
+        }
         PeerQuery::ClientMetrics(ClientMetricsParams { ip, key }) => {
             CLIENT_METRICS.encode(&server.client_metrics(&ip, key.as_deref()).await)
         }

@@ -33,6 +33,8 @@ pub(super) struct PushStream {
     own: VecDeque<Message>,
     pub(super) turn: PushTurn,
     has_ended: bool,
+    /// Whether this stream is in the server's `extra_streams`.
+    is_extra: bool,
 }
 
 impl PushStream {
@@ -46,6 +48,7 @@ impl PushStream {
             own: VecDeque::new(),
             turn: PushTurn::default(),
             has_ended,
+            is_extra: false,
         }
     }
 
@@ -91,6 +94,7 @@ impl PushStream {
         if self.connection.setup().is_none() || !self.connection.claim_pushes(self.number) {
             return Poll::Pending;
         }
+        self.clear_extra();
         let mut outbox = self.connection.outbox.lock();
         let source = PushLookup { server: &self.server, connection: &self.connection };
         let now = Instant::now();
@@ -123,8 +127,10 @@ impl PushStream {
             self.connection.close();
             return;
         }
-        // A client may replace its stream, but never has two.
+        // A client may replace its stream, but never keeps two.
         if !self.connection.claim_pushes(self.number) {
+            self.is_extra = true;
+            self.server.extra_streams.insert(&self.connection, self.number);
             static WARNED: Once = Once::new();
             WARNED.call_once(|| {
                 tracing::warn!(
@@ -140,6 +146,13 @@ impl PushStream {
             let object = JsonObject::request(None).raw("abilityTable", abilities);
             let object = object.text("module", "internal");
             self.own.push_back(push("SetupAckRequest", self.server.ip(), object));
+        }
+    }
+
+    /// Records that this stream no longer waits for another one to close.
+    fn clear_extra(&mut self) {
+        if std::mem::take(&mut self.is_extra) {
+            self.server.extra_streams.remove(&self.connection, self.number);
         }
     }
 
@@ -223,6 +236,7 @@ impl PushSource for PushLookup<'_> {
 
 impl Drop for PushStream {
     fn drop(&mut self) {
+        self.clear_extra();
         self.connection.close_stream(self.number);
     }
 }

@@ -83,6 +83,9 @@ pub(crate) enum AlarmCode {
     TaskFailing,
     SharedCapacity,
     StoreKept,
+    // Only the list of problems has this code, as a string.
+    #[cfg_attr(test, schemars(skip))]
+    SharedConnection,
 }
 
 impl AlarmCode {
@@ -217,16 +220,20 @@ pub(crate) struct NodeAlarms {
     /// Release 0.8.0 sends [`AlarmCode::StoreKept`] here, and reads it from either list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     newer: Vec<RaisedAlarm>,
+    /// Not in a list, because release 0.8.0 would reject the whole response for the unknown code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shared_connection: Option<RaisedAlarm>,
 }
 
 impl NodeAlarms {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &RaisedAlarm> {
-        self.alarms.iter().chain(&self.newer)
+        self.alarms.iter().chain(&self.newer).chain(&self.shared_connection)
     }
 }
 
-/// Returns this node's alarms, except those that [`unreachable_members`] covers.
-pub(crate) fn local_alarms(node: &Node) -> NodeAlarms {
+/// Returns this node's alarms, except those that [`unreachable_members`] covers. The gRPC server
+/// provides `shared_connection`.
+pub(crate) fn local_alarms(node: &Node, shared_connection: Option<RaisedAlarm>) -> NodeAlarms {
     let status = node.status();
     let quorum = Quorum::new(&status);
     let alarms = node.alarms_by_kind().into_iter().filter_map(|(kind, alarm)| {
@@ -234,7 +241,13 @@ pub(crate) fn local_alarms(node: &Node) -> NodeAlarms {
         Some(RaisedAlarm { code, condition: alarm.condition, remedy: alarm.remedy })
     });
     let alarms = alarms.collect();
-    NodeAlarms { node: status.id, address: status.local_member.http, alarms, newer: Vec::new() }
+    NodeAlarms {
+        node: status.id,
+        address: status.local_member.http,
+        alarms,
+        newer: Vec::new(),
+        shared_connection,
+    }
 }
 
 /// Returns the alarms of every node that responds.

@@ -114,13 +114,15 @@ fn problem(
     };
     let is_critical = CRITICAL.contains(&alarm.code)
         || alarm.code == AlarmCode::MemberRejected && !accepts_writes(status);
+    let is_in_status = alarm.code != AlarmCode::SharedConnection;
     Problem {
         code,
         severity: if is_critical { ProblemSeverity::Critical } else { ProblemSeverity::Warning },
         summary,
         cause: format!("{cause}."),
         next_step: format!("{next_step}."),
-        command: (detail != AlarmDetail::Codes).then(|| "quorate cluster status".to_owned()),
+        command: (is_in_status && detail != AlarmDetail::Codes)
+            .then(|| "quorate cluster status".to_owned()),
         time: None,
         subject: ProblemSubject::Cluster { nodes },
     }

@@ -33,6 +33,7 @@ The Access column shows what the caller needs when [access control](../security/
 | `masked-rows` | Like `rows`, but [masked read](../security/secret-masking.md) permission also lists a config |
 | `masked` | Read or masked read permission on the config in the request |
 | `read`, `write`, `administer` | That permission on the config, service, lock, MCP server, agent or namespace in the request |
+| `review` | [Review permission](rollouts.md#reviewers) on everything that the rollout changes |
 | `AREA read`, `AREA write` | That permission on `cluster/AREA`. The `access` area is for administrators only. |
 
 A denied request receives 403. Its `Quorate-Denied` response header names the caller and the missing permission, in

@@ -1,6 +1,7 @@
 //! Tests that the output of the last release stays compatible: `--json` fields, exit codes, events,
 //! audit records and metrics.
 
+use quorate_raft::membership::OLDEST_SUPPORTED_RELEASE;
 use serde_json::Value;
 
 use super::replay::{Binaries, Replay};
@@ -34,8 +35,9 @@ async fn cli_works_with_released_server() {
     replay_last_release(Binaries { cli: QUORATE.to_owned(), server: old_binary() }).await;
 }
 
+/// Replays the steps of the release that `old_binary` has. It cannot run those of a newer folder.
 async fn replay_last_release(binaries: Binaries) {
-    let release = supported_releases().pop().expect("a release");
+    let release = fixture("released").join(OLDEST_SUPPORTED_RELEASE);
     for transcript in ["commands.txt", "operations.txt"] {
         let mut replay = Replay::new(&release).with_binaries(binaries.clone());
         replay.assert_matches(transcript, Match::Types).await;

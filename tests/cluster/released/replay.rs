@@ -261,11 +261,20 @@ impl Replay {
 
     /// Runs an HTTP request or a CLI command, and returns its result and standard error.
     async fn call(&self, words: &[&str]) -> (StepResult, String) {
-        if let [method @ ("GET" | "POST" | "PUT" | "DELETE"), url] = *words {
+        if let [method @ ("GET" | "POST" | "PUT" | "DELETE"), url, ref input @ ..] = *words {
             let url = url.strip_prefix("http://").unwrap();
             let (address, path) = url.split_at(url.find('/').unwrap());
             let client = Client::new(address.parse().unwrap());
-            let response = client.call_with(method, path, &[("User-Agent", "test")]).await.unwrap();
+            let mut headers = vec![("User-Agent", "test")];
+            let mut body = Vec::new();
+            if let ["<", file] = *input {
+                let is_json = Path::new(file).extension().is_some_and(|it| it == "json");
+                let media_type =
+                    if is_json { "application/json" } else { "application/octet-stream" };
+                headers.push(("Content-Type", media_type));
+                body = std::fs::read(file).unwrap();
+            }
+            let response = client.send_bytes(method, path, &headers, body.into()).await.unwrap();
             let (status, output) = (response.status.into(), parse(response.text()));
             return (StepResult { status, output }, String::new());
         }

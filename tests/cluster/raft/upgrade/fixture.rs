@@ -12,7 +12,7 @@ use crate::harness::{Cluster, Options, READY_TIMEOUT, quorate, wait_until, wait_
 use crate::raft::node_identity::members;
 
 /// The feature levels that have fixtures.
-const LEVELS: [u32; 10] = [1, 2, 3, 4, 5, 6, 7, 9, 10, 11];
+const LEVELS: [u32; 11] = [1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12];
 
 /// A data directory or a backup of a single node.
 #[derive(Debug)]

@@ -1,5 +1,7 @@
 //! Assertions on the data that `tests/fixtures/make.sh` writes at each feature level.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -85,6 +87,63 @@ pub(super) async fn assert_lasting_data(node: &Node, level: u32) {
     }
     if level == 11 {
         assert_namespace_floors(client).await;
+    }
+    if level >= 12 {
+        assert_level_12_data(node).await;
+        assert_level_12_rollouts(node).await;
+    }
+}
+
+/// Asserts that an apply record, a policy that exempts Dubbo, a token's creator, an override with a
+/// copied weight and the history of a later snapshot part are present.
+///
+/// The API shows an ended period of a weekly freeze only while it is current, so a unit test in
+/// `ended_periods.rs` checks that record's format.
+async fn assert_level_12_data(node: &Node) {
+    let client = node.client();
+    let applied = &json(client, "/quorate/v1/applied?namespace=applied").await["records"][0];
+    assert_eq!(applied["content"], "e0ccdaf42c593022e15b18cc0e96d201", "{applied}");
+    assert_eq!(applied["metadata"]["desc"], "a2ff927a35d635f95250874d24d9ec6f", "{applied}");
+
+    let policy = json(client, "/quorate/v1/policy?namespace=reviewed").await;
+    assert_eq!(policy["freezeScope"]["exemptsDubbo"], true, "{policy}");
+
+    let tokens = run_as_operator(node, &["token", "list", "--creator", "old-admin"]).await;
+    assert!(tokens.contains("old-author"), "{tokens}");
+
+    assert_disabled_instance(client, "offline", 3.0).await;
+
+    let history = json(client, "/quorate/v1/history?group=old&dataId=parts").await;
+    assert_eq!(history["records"][0]["operation"], "create", "{history}");
+}
+
+/// Asserts that a rejected rollout's content, its repetition, two proposals and a request to end a
+/// weekly freeze are present.
+async fn assert_level_12_rollouts(node: &Node) {
+    let client = node.client();
+    let output = run_as_operator(node, &["rollout", "show", "2", "--json"]).await;
+    let rejected: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(rejected["changes"][0]["diff"]["after"], "rejected", "{rejected}");
+
+    let unfreeze = json(client, "/quorate/v1/rollouts/6").await;
+    assert_eq!(unfreeze["namespace"], "reviewed-weekly", "{unfreeze}");
+
+    let repeated = json(client, "/quorate/v1/rollouts/3").await;
+    let proposal = json(client, "/quorate/v1/rollouts/4").await;
+    let approved = json(client, "/quorate/v1/rollouts/5").await;
+    assert_eq!(approved["approvals"][0]["user"], "old-admin", "{approved}");
+
+    // The other fields show only in a pending rollout, and none stays pending for more than a year.
+    let start = Duration::from_millis(approved["notBefore"].as_u64().expect("a time"));
+    if UNIX_EPOCH.elapsed().unwrap() + Duration::from_hours(1) < start {
+        let warnings = repeated["warnings"].to_string();
+        assert!(warnings.contains("rollout 2 had the same change"), "{repeated}");
+        // After a restore, every rollout waits for an operator instead.
+        if proposal["waiting"]["code"] != "restored" {
+            let message = proposal["waiting"]["message"].to_string();
+            assert!(message.contains("administer permission"), "{proposal}");
+            assert_eq!(approved["waiting"]["code"], "schedule", "{approved}");
+        }
     }
 }
 

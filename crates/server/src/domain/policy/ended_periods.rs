@@ -63,3 +63,20 @@ fn put(namespace: &str, periods: &[FreezePeriod]) -> KvOp {
     let mutation = Mutation::Put { value, ttl_ms: Some(TTL_MS) };
     KvOp { key: key(namespace), precondition: Precondition::Any, mutation }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No data fixture can check this, because the API shows only the current period.
+    #[test]
+    fn stored_periods_keep_the_format_of_level_12() {
+        let stored = r#"[{"from":1,"until":2}]"#;
+        let periods = [FreezePeriod { from: 1, until: 2 }];
+        assert_eq!(serde_json::from_str::<Vec<FreezePeriod>>(stored).unwrap(), periods);
+
+        let write = put("dev", &periods);
+        assert_eq!(write.key, KvKey::new(Table::Operations, "ended-periods\u{2}dev"));
+        assert_eq!(write.mutation, Mutation::Put { value: stored.into(), ttl_ms: Some(TTL_MS) });
+    }
+}

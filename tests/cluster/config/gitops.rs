@@ -4,6 +4,7 @@ mod base;
 mod dubbo;
 mod few_files;
 mod fixture;
+mod links;
 mod records;
 mod teams;
 mod unmanaged;

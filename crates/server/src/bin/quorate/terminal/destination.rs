@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::fs::OFlags;
 
 /// Maximum length of a chain of symbolic links, as on Linux.
-const MAX_LINKS: usize = 40;
+pub(super) const MAX_LINKS: usize = 40;
 
 /// The place that an output path stands for.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,17 +1,20 @@
-//! Asks Git about files: which are ignored, and which content is committed.
+//! Asks Git about files: which are ignored, which content is committed, and which links leave
+//! their work tree.
 //!
 //! `git status` and `git diff` would run the filters that a repository configures, and overlook files
 //! that are marked as unchanged. The commands here run nothing that a repository names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
+
+use super::destination::MAX_LINKS;
 
 /// Returns the absolute path without symbolic links. The file and its directories need not exist.
 pub(crate) fn resolve(path: &Path) -> PathBuf {
@@ -24,11 +27,66 @@ pub(crate) fn resolve(path: &Path) -> PathBuf {
     resolved.unwrap_or(path)
 }
 
+/// Returns the innermost work tree above a path whose directory is [resolved](resolve).
+fn root_of(path: &Path) -> Option<&Path> {
+    path.ancestors().skip(1).find(|it| it.join(".git").exists())
+}
+
+/// Checks every symbolic link on the way to a path, which need not exist. A link in a work tree can
+/// come from any committer, who must not reach the other files of a CI runner.
+///
+/// # Errors
+/// A link in a work tree leads out of that work tree, or into a `.git`.
+pub(crate) fn reject_escaping_links(path: &Path) -> Result<()> {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    follow_links(PathBuf::new(), &path, &mut 0).map(drop)
+}
+
+/// Returns the place that `path` leads to from the directory `place`. `count` is the number of links
+/// followed so far.
+fn follow_links(mut place: PathBuf, path: &Path, count: &mut usize) -> Result<PathBuf> {
+    for component in path.components().filter(|it| *it != Component::CurDir) {
+        if component == Component::ParentDir {
+            place.pop();
+            continue;
+        }
+        let next = place.join(component);
+        // The kernel rejects a path with more links.
+        let Some(target) = link_target(&next)?.filter(|_| *count < MAX_LINKS) else {
+            place = next;
+            continue;
+        };
+        *count += 1;
+        place = follow_links(place, &target, count)?;
+        let Some(root) = root_of(&next) else { continue };
+        let is_git = |part: &OsStr| part.eq_ignore_ascii_case(".git");
+        ensure!(
+            place.strip_prefix(root).is_ok_and(|below| !below.iter().any(is_git)),
+            "the symbolic link {} leads out of the Git work tree {}, or into .git. Nothing was \
+             changed. Remove the link, or move its target into the work tree",
+            next.display(),
+            root.display()
+        );
+    }
+    Ok(place)
+}
+
+/// Returns the target, if a path is a symbolic link. A path that is too long is an error, because the
+/// kernel can still reach it through other links.
+fn link_target(path: &Path) -> Result<Option<PathBuf>> {
+    match fs::read_link(path) {
+        Err(error) if error.kind() == ErrorKind::InvalidFilename => {
+            Err(error).with_context(|| format!("cannot read {}", path.display()))
+        }
+        target => Ok(target.ok()),
+    }
+}
+
 /// Groups [resolved](resolve) paths by their work tree, and omits those outside any.
 fn by_work_tree<'a>(paths: impl Iterator<Item = &'a Path>) -> BTreeMap<&'a Path, Vec<&'a Path>> {
     let mut trees: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for path in paths {
-        if let Some(root) = path.ancestors().skip(1).find(|it| it.join(".git").exists()) {
+        if let Some(root) = root_of(path) {
             trees.entry(root).or_default().push(path);
         }
     }

@@ -16,6 +16,7 @@ use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::terminal::output::pluralize;
+use crate::terminal::work_tree;
 
 /// The files of `--base`.
 pub(super) struct BaseTree {
@@ -35,6 +36,7 @@ impl BaseTree {
     ) -> Result<Self> {
         let path = folder.path;
         let label = path.display();
+        work_tree::reject_escaping_links(path)?;
         let metadata = path.metadata().with_context(|| {
             format!("cannot read --base {label} (for the first run, pass an empty directory)")
         })?;

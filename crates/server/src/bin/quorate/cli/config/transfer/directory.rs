@@ -18,6 +18,7 @@ use super::input::{InputConfig, Layout, TransferInput};
 use super::unmanaged::{TreeLevel, UnmanagedConfigs, has_patterns};
 use crate::client::config_metadata::{FileMetadata, METADATA_FILE, MetadataFile, content_type_for};
 use crate::client::resource_name::{DEFAULT_GROUP, DEFAULT_NAMESPACE, ResourceName};
+use crate::terminal::work_tree;
 
 /// Maximum size of the contents of an archive after decompression, in bytes.
 pub(super) const MAX_UNPACKED_BYTES: usize = 512 << 20;
@@ -61,6 +62,7 @@ impl Folder<'_> {
     pub(super) fn read_groups(&self, groups: &BTreeSet<String>) -> Result<TransferInput> {
         let mut listing = FolderListing::default();
         listing.scan(self.path, &[])?;
+        self.check_linked_files(&listing, groups)?;
         if self.may_be_export(&listing) {
             let unmanaged = self.enclosing(TreeLevel::Namespace)?;
             let namespace = self.namespace.unwrap_or(DEFAULT_NAMESPACE);
@@ -82,6 +84,27 @@ impl Folder<'_> {
         }
         let enclosing = listing.is_flat().then(|| self.enclosing(TreeLevel::Group)).transpose()?;
         self.read_listing(&listing, enclosing.unwrap_or_default(), groups.clone())
+    }
+
+    /// Fails if a file is a link that leaves its work tree. Hidden files and those of other namespaces
+    /// and groups are read only as part of an export, so they stop no other input.
+    fn check_linked_files(
+        &self,
+        listing: &FolderListing<'_>,
+        groups: &BTreeSet<String>,
+    ) -> Result<()> {
+        let is_export = self.may_be_export(listing);
+        let is_selected = |entry: &&FolderEntry<'_>| match &*entry.parts {
+            [namespace, group, _] if !is_export => {
+                self.namespace.is_none_or(|selected| selected == namespace)
+                    && (groups.is_empty() || groups.contains(group))
+            }
+            _ => true,
+        };
+        let hidden = listing.hidden.iter().filter(|_| is_export);
+        let mut files =
+            listing.entries.iter().filter(is_selected).chain(&listing.metadata).chain(hidden);
+        files.try_for_each(|entry| work_tree::reject_escaping_links(&entry.path))
     }
 
     pub(super) fn enclosing(&self, level: TreeLevel) -> Result<UnmanagedConfigs> {

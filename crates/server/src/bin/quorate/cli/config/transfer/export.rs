@@ -63,6 +63,7 @@ struct ExportedConfigs {
 impl ExportArgs {
     pub(in crate::cli) async fn perform(self, ctx: &CommandContext) -> Result<String> {
         let destination = Destination::of(&self.path)?;
+        work_tree::reject_escaping_links(&self.path)?;
         let stream = match destination {
             Destination::StandardOutput | Destination::Stream => {
                 Some(BinaryStream::open(&self.path, &destination)?)

@@ -22,11 +22,12 @@ pub(super) struct LocalFile {
 
 impl LocalFile {
     /// # Errors
-    /// The path is unreadable, or not that of a regular file.
+    /// The path is unreadable, not that of a regular file, or leaves its work tree through a link.
     pub(super) fn read(path: &Path) -> Result<Self> {
         let Destination::File(target) = Destination::of(path)? else {
             bail!("{} is not a regular file", path.display());
         };
+        work_tree::reject_escaping_links(path)?;
         let failure = || format!("cannot read {}", path.display());
         let seen = match fs::metadata(&target) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,

@@ -89,6 +89,7 @@ impl ExportNotes {
     /// only makes `apply` and the next export more careful.
     pub(super) fn of_tree(root: &Path) -> Result<Self> {
         let path = root.join(NOTES_DIRECTORY).join(NOTES_FILE);
+        work_tree::reject_escaping_links(&path)?;
         let problem = match fs::read(&path) {
             Ok(bytes) => match serde_json::from_slice(&bytes) {
                 Ok(notes) => return Ok(notes),

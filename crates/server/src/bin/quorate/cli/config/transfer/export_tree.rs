@@ -265,6 +265,7 @@ impl<'a> TreeExport<'a> {
              lists, or pass --reveal to write them"
         ))?;
         for name in absent {
+            work_tree::reject_escaping_links(&self.root.join(name.to_string()))?;
             let is_removed = self.remove(name, history.get(name))?;
             let list = if is_removed { &mut self.outcome.removed } else { &mut self.outcome.kept };
             list.push(name.to_string());

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use crate::client::config_metadata::{MetadataFile, UNMANAGED_SECTION};
 use crate::client::resource_name::ResourceName;
 use crate::client::resource_pattern::ResourceNamePattern;
-use crate::terminal::text_file;
+use crate::terminal::{text_file, work_tree};
 
 /// The part of a tree that a path would be. Its value is the distance to the root of the tree.
 #[derive(Clone, Copy)]
@@ -159,6 +159,7 @@ fn read_patterns(directory: &Path, encoding: Option<&str>) -> Result<Vec<Resourc
     let mut patterns = Vec::new();
     for path in MetadataFile::find(directory) {
         let label = path.display();
+        work_tree::reject_escaping_links(&path)?;
         let bytes = fs::read(&path).with_context(|| format!("cannot read {label}"))?;
         // Other tools have an `about.toml` too. The zero bytes are those of UTF-16.
         if declares_patterns(&String::from_utf8_lossy(&bytes).replace('\0', "")) {

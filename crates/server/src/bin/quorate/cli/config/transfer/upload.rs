@@ -21,6 +21,7 @@ use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::client::change_request::MAX_CHANGES;
 use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::terminal::output::pluralize;
+use crate::terminal::work_tree;
 
 /// The procedure that `quorate apply` and `config import` share.
 pub(super) struct ConfigUpload {
@@ -124,6 +125,7 @@ impl ConfigUpload {
     pub(super) fn read(&self, namespace: Option<&str>) -> Result<TransferInput> {
         let Self { path, names, .. } = self;
         let label = path.display();
+        work_tree::reject_escaping_links(path)?;
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {label}"))?;
         let folder = self.folder(path, namespace);
         match self.mode {

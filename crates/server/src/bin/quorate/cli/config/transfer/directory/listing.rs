@@ -11,7 +11,7 @@ use quorate_core::content::MAX_CONTENT_UNITS;
 use super::super::file_names::{file_name, is_hidden, is_project_file};
 use super::super::input::too_large;
 use crate::client::config_metadata::METADATA_FILE;
-use crate::terminal::text_file;
+use crate::terminal::{text_file, work_tree};
 
 /// Maximum size of a file whose content can fit in a configuration. The content limit is in UTF-16
 /// code units, each of which takes at most three bytes in UTF-8. A byte order mark adds three.
@@ -69,6 +69,7 @@ pub(super) struct FolderListing<'a> {
 
 impl<'a> FolderListing<'a> {
     pub(super) fn scan(&mut self, directory: &Path, parents: &[String]) -> Result<()> {
+        work_tree::reject_escaping_links(directory)?;
         let paths = fs::read_dir(directory).and_then(|entries| {
             entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<BTreeSet<_>>>()
         });

@@ -90,6 +90,29 @@ fn assert_fails_with(output: CommandOutput, text: &str) {
 }
 
 #[tokio::test]
+async fn wait_ends_when_rollout_cannot_start_and_next_commit_proceeds() {
+    let pipeline = Pipeline::start().await;
+    let Pipeline { admin, deployer, .. } = &pipeline;
+    pipeline.check_out(MIXED);
+    assert_eq!(pipeline.submit(&[]).await, 1);
+    let started = std::time::Instant::now();
+    let waiting = deployer.cli(&["rollout", "wait", "1", "--timeout", "1s"], "").await;
+    assert!(started.elapsed().as_secs() >= 1, "an approval is worth the wait: {waiting:?}");
+
+    let changes = admin.changes(GROUP, "edited", "hotfix");
+    ok(&admin.post("changes", &json!({"changes": changes, "emergency": "INC-1"})).await);
+    let stopped = deployer.cli(&["rollout", "wait", "1", "--timeout", "20s"], "").await;
+    assert_eq!(stopped.code, Some(1), "{stopped:?}");
+    for text in ["submit the change again", "rollout abort 1"] {
+        assert!(stopped.stdout.contains(text), "{stopped:?}");
+    }
+
+    pipeline.check_out([Some("v3"), Some("hotfix"), None]);
+    assert_eq!(pipeline.submit(&[]).await, 2);
+    pipeline.approve(2).await;
+}
+
+#[tokio::test]
 async fn one_approval_deploys_commit_that_adds_edits_and_deletes() {
     let pipeline = Pipeline::start().await;
     let Pipeline { admin, deployer, .. } = &pipeline;

@@ -126,6 +126,14 @@ pub struct RolloutWait {
     pub(crate) after_approval: Option<WaitReason>,
 }
 
+impl RolloutWait {
+    /// Returns whether the rollout has to be submitted again, because waiting cannot start it.
+    #[must_use]
+    pub const fn is_futile(&self) -> bool {
+        matches!(self.obstacle, Some(StartObstacle::KeyChanged | StartObstacle::AuthorRemoved))
+    }
+}
+
 /// The response of `GET /quorate/v1/configs/rollouts`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate::api::native_types::rollout::RolloutView;
+use quorate::api::native_types::rollout::{RolloutView, RolloutWait};
 use quorate::domain::rollout::progress::RolloutState;
 use quorate::domain::rollout::record::TimelineEntry;
 use tokio::time::{Instant, sleep};
@@ -82,7 +82,8 @@ impl Drop for ProgressPrinter {
     }
 }
 
-/// Waits until a rollout ends or `timeout` passes. The result is a success only if it completed.
+/// Waits until a rollout ends or can no longer start, or `timeout` passes. The result is a success
+/// only if it completed.
 pub(in crate::cli::safe_changes) async fn wait(
     ctx: &CommandContext,
     id: u64,
@@ -101,7 +102,12 @@ pub(in crate::cli::safe_changes) async fn wait(
                 has_responded = true;
                 failing_since = None;
                 printer.update(&rollout);
-                if rollout.state.has_ended() || is_late {
+                let is_futile = rollout.waiting.as_ref().is_some_and(RolloutWait::is_futile);
+                if is_futile {
+                    let abort = ctx.command(&format!("rollout abort {id}"));
+                    printer.line(&format!("to discard the rollout, run: {abort}"));
+                }
+                if rollout.state.has_ended() || is_futile || is_late {
                     return Ok(outcome(ctx, &rollout));
                 }
             }

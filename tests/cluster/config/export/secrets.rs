@@ -62,7 +62,7 @@ async fn work_tree_without_git_gets_no_secret() {
 }
 
 #[tokio::test]
-async fn dry_run_names_only_added_literal_secret() {
+async fn apply_names_only_added_literal_secret() {
     let site = ExportSite::start().await;
     site.publish("old.yaml", SECRET).await;
     site.ok(EXPORT).await;
@@ -77,6 +77,7 @@ async fn dry_run_names_only_added_literal_secret() {
     for line in [&format!("{publish} --dry-run"), publish] {
         assert_names(&site.ok(line).await, &[], &["literal secret"]);
     }
+    assert_names(&site.ok("apply -f ~/tree").await, &[warning], &["hunter"]);
 }
 
 #[tokio::test]

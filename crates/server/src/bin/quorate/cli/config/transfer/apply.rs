@@ -141,7 +141,7 @@ impl ConfigUpload {
             flags: self.rollout.clone(),
             is_dry_run: self.flags.dry_run,
             force: self.flags.force,
-            finds_secrets: self.flags.dry_run && matches!(self.mode, ApplyMode::Apply { .. }),
+            finds_secrets: matches!(self.mode, ApplyMode::Apply { .. }),
             diffs: match self.mode {
                 ApplyMode::Apply { .. } => DiffScope::All,
                 // The plans of the other batches would not obey the new masking rules.

@@ -67,6 +67,7 @@ commit 'Make a mistake'
 succeeds apply '+a: 3'
 eval "$(grep -m 1 -oP 'quorate config revert [^`]*' "$log")"
 fails apply 'first.yaml: changed'
+logged 'git revert'
 revert
 succeeds apply 'no changes'
 

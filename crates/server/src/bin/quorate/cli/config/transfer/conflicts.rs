@@ -78,7 +78,8 @@ impl ConflictReport<'_> {
         bail!(
             "the server's version of {} matches neither the files nor {base}:\n  {}\n{}. To keep the \
              server's version, export it to another directory, and commit only these files, or their \
-             deletion. To overwrite it, {overwrite}{first_run}",
+             deletion. If `config revert` undid a commit, run `git revert` on that commit instead. To \
+             overwrite the server's version, {overwrite}{first_run}",
             pluralize(conflicts.len(), "configuration"),
             self.lines(conflicts).await.join("\n  "),
             self.outcome()

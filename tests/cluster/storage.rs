@@ -17,6 +17,7 @@ mod memory_limit;
 mod preallocation;
 pub(crate) mod recover;
 mod restore_revision;
+mod restore_tokens;
 mod s3_backup;
 mod s3_options;
 pub(crate) mod scheduled_backup;

@@ -1,7 +1,7 @@
 //! The administration and monitoring of the cluster itself.
 //!
 //! - [`backup`], [`encryption`]: scheduled backups and encryption at rest.
-//! - [`after_restore`]: the work that a restored cluster suspends.
+//! - [`restored_state`], [`after_restore`]: what a restore changes, and the work that it suspends.
 //! - [`health`]: the quorum, and the nodes that threaten it.
 //! - [`disk_space`]: the space on a node's data volume.
 //! - [`capacity_alarms`]: the alarms for resources that all namespaces share.
@@ -16,4 +16,5 @@ pub(crate) mod encryption;
 pub(crate) mod grpc_connections;
 pub(crate) mod health;
 pub mod resource_counts;
+pub mod restored_state;
 pub(crate) mod traffic_history;

@@ -8,8 +8,13 @@ use tempfile::TempDir;
 
 use super::{data, feature_level, unpack};
 use crate::auth::fixture::AuthCluster;
-use crate::harness::{Cluster, Options, READY_TIMEOUT, quorate, wait_until, wait_until_eq};
+use crate::harness::{
+    Cluster, Options, READY_TIMEOUT, quorate, quorate_with, wait_until, wait_until_eq,
+};
 use crate::raft::node_identity::members;
+
+/// The variable that dates a restore before every backup, so that the recorded tokens never expire.
+pub(super) const EARLY_RESTORE_DATE: (&str, &str) = ("QUORATE_TEST_BOUNDS", "restore-date=0");
 
 /// The feature levels that have fixtures.
 const LEVELS: [u32; 11] = [1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12];
@@ -79,7 +84,7 @@ pub(crate) async fn install(cluster: &Cluster, source: &Path, flags: &[&str]) {
     let directory = data_dir.to_str().unwrap();
     if source.extension().is_some_and(|it| it == "backup") {
         let restore = ["backup", "restore", source.to_str().unwrap(), "--data-dir", directory];
-        quorate(&[&restore, flags].concat()).await.expect_success();
+        quorate_with(&[&restore, flags].concat(), &[EARLY_RESTORE_DATE], "").await.expect_success();
     } else {
         unpack(source, &data_dir);
     }

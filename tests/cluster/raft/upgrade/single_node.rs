@@ -1,10 +1,11 @@
 //! A single node opens the data directories and backups of every feature level.
 
 use super::fixture::{
-    Fixture, backups, data_directories, encrypted, install, keep_history, key_file,
+    EARLY_RESTORE_DATE, Fixture, backups, data_directories, encrypted, install, keep_history,
+    key_file,
 };
 use super::fixture_data::{assert_all_data, assert_anonymous_access, json};
-use crate::harness::{Cluster, Key, Options, quorate};
+use crate::harness::{Cluster, Key, Options, quorate_with};
 
 #[tokio::test]
 #[ignore = "faults: starts a node three times for each fixture"]
@@ -67,8 +68,8 @@ async fn backups_of_every_level_are_restored() {
         let mut cluster = Cluster::prepare_standalone(&keep_history(Options::default())).await;
         let data = cluster.nodes()[0].data_dir();
         let args = ["restore", "--from", path.to_str().unwrap(), "--data-dir"];
-        let output =
-            quorate(&[&args[..], &[data.to_str().unwrap()]].concat()).await.expect_success();
+        let args = [&args[..], &[data.to_str().unwrap()]].concat();
+        let output = quorate_with(&args, &[EARLY_RESTORE_DATE], "").await.expect_success();
         // The state hash must match the one that the backup's release computed.
         let recorded = std::fs::read_to_string(path.with_extension("txt")).unwrap();
         let hash = recorded.trim().rsplit(' ').next().unwrap();

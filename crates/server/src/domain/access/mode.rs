@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use quorate_core::command::Command;
 use quorate_core::model::kv::KvOp;
 use quorate_core::store::State;
 use quorate_core::time::to_millis;
@@ -71,14 +70,14 @@ pub(crate) async fn rotate_keys(
         .await
 }
 
-/// Returns the command that gives a restored cluster its own signing key, so that the original
+/// Returns the write that gives a restored cluster its own signing key, so that the original
 /// cluster rejects its login tokens. Clients of the original cluster stay logged in.
 ///
 /// # Errors
 /// The system random number generator failed.
-pub fn rotation_for_restore(state: &State) -> io::Result<Option<Command>> {
+pub(crate) fn rotation_for_restore(state: &State) -> io::Result<KvOp> {
     let fresh = random_string(16).map_err(io::Error::other)?;
-    Ok(Some(Command::KvTransaction(vec![rotation(state, &fresh, MAX_TOKEN_TTL)])))
+    Ok(rotation(state, &fresh, MAX_TOKEN_TTL))
 }
 
 /// Returns the write that makes `fresh` the current salt. The previous one is valid for `overlap`.

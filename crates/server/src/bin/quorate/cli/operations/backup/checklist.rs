@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
+use quorate::codec::date::iso8601_seconds;
 use quorate::domain::cluster::after_restore::SuspendedWork;
+use quorate::domain::cluster::restored_state::expired_tokens;
 use quorate_raft::admin::restore::Restored;
 use serde::Serialize;
 
@@ -22,7 +24,11 @@ pub(super) struct ChecklistItem {
 }
 
 /// Returns the remaining tasks, in the order in which to do them.
-pub(super) fn checklist(restored: &Restored, origin: RestoreOrigin<'_>) -> Vec<ChecklistItem> {
+pub(super) fn checklist(
+    restored: &Restored,
+    origin: RestoreOrigin<'_>,
+    now_ms: u64,
+) -> Vec<ChecklistItem> {
     let SuspendedWork { webhooks, rollouts } =
         SuspendedWork::find(&restored.state, restored.cluster_id);
     let members = |is_replica: bool| -> Vec<String> {
@@ -31,6 +37,15 @@ pub(super) fn checklist(restored: &Restored, origin: RestoreOrigin<'_>) -> Vec<C
     };
     let mut items = Vec::new();
     let mut add = |kind, message: String| items.push(ChecklistItem { kind, message });
+    if let Some(tokens) = counted("expired token", &expired_tokens(&restored.state, now_ms)) {
+        let date = iso8601_seconds(now_ms);
+        let source = match origin {
+            RestoreOrigin::Backup => "the backup".to_owned(),
+            RestoreOrigin::Survivor { set_aside } => format!("the data in {}", set_aside.display()),
+        };
+        let task = format!("If that is wrong, correct it and start over from {source}.");
+        add("expiredTokens", format!("Removed {tokens}. This host's clock shows {date}. {task}"));
+    }
     if matches!(origin, RestoreOrigin::Backup) {
         let task = "Running clients get the backup's values as soon as this node starts, including \
                     old passwords. To prevent that, start it on other client ports (http_listen, \

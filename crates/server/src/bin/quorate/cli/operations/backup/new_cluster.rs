@@ -1,6 +1,7 @@
 //! `quorate backup restore` and `quorate cluster recover`, which create a single-node cluster.
 
 use std::path::Path;
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
@@ -8,8 +9,10 @@ use quorate::codec::date::iso8601;
 use quorate::codec::hex_and_address::hex;
 use quorate::codec::shell;
 use quorate::daemon::prepare_data_dir::permissions;
-use quorate::domain::access::mode::rotation_for_restore;
+use quorate::domain::cluster::restored_state::first_command;
+use quorate::platform::clock;
 use quorate_core::encryption::Keys;
+use quorate_core::failpoint;
 use quorate_core::store::State;
 use quorate_raft::admin::recover::{Survivor, cluster_of};
 use quorate_raft::admin::restore::{self, RestoreError, RestoreOptions, Restored, RevisionBump};
@@ -21,9 +24,13 @@ use super::checklist::{RestoreOrigin, checklist};
 use super::source::BackupSource;
 use crate::terminal::output;
 
+/// The Unix time in milliseconds at which tokens are checked for expiry. It is read once, so that the
+/// output names exactly the tokens that were removed.
+static NOW_MS: LazyLock<u64> = LazyLock::new(|| failpoint::bound("restore-date", clock::unix_ms()));
+
 fn options(bump: Option<u64>, keys: Keys) -> RestoreOptions {
     let bump = bump.map_or_else(|| RevisionBump::ToTime(SystemTime::now()), RevisionBump::By);
-    RestoreOptions { bump, keys, first_command: rotation_for_restore }
+    RestoreOptions { bump, keys, first_command: |state| first_command(state, *NOW_MS).map(Some) }
 }
 
 /// Creates a data directory from a backup.
@@ -143,7 +150,7 @@ impl BackupOutput {
              --peers then join it.\n",
             shell::quote(&dir.to_string_lossy())
         );
-        let items = checklist(restored, origin);
+        let items = checklist(restored, origin, *NOW_MS);
         let lines: String = items.iter().flat_map(|it| ["- ", &it.message, "\n"]).collect();
         self.with(&text, json!({"nodeId": node, "clusterId": cluster, "startRevision": start}))
             .with_key(restored.active_key.clone().map(|key| key.id))

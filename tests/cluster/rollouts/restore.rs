@@ -53,6 +53,30 @@ async fn restored_cluster_advances_no_rollout_until_resumed() {
 }
 
 #[tokio::test]
+async fn restored_cluster_reuses_no_rollout_id() {
+    let mut cluster = start_standalone("100ms").await;
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("backup");
+    let schedule = async |cluster: &Cluster, name: &str| {
+        let key = config(cluster.client(0), name).await;
+        let later = json!({"notBefore": now_ms() + 3_600_000});
+        create(cluster.client(0), &request(&[&key], later)).await
+    };
+    // The first backup has no rollout, and the second is of a restored cluster.
+    for (lost, next) in [(1, 100_001), (100_002, 200_001)] {
+        backup(&cluster, 0, &file).await.expect_success();
+        assert_eq!(schedule(&cluster, &format!("app-{lost}")).await, lost);
+        cluster.kill_all();
+        cluster.node(0).wipe();
+        restore(&file, &cluster.nodes()[0].data_dir()).await.expect_success();
+        cluster.start_all();
+        cluster.wait_ready().await;
+        cluster.client(0).close_idle_connections();
+        assert_eq!(schedule(&cluster, &format!("app-{next}")).await, next);
+    }
+}
+
+#[tokio::test]
 #[ignore = "upgrade: needs the last release's binary"]
 async fn running_rollout_completes_across_an_upgrade() {
     let mut cluster = Cluster::prepare(3, &with_interval("400ms")).await;

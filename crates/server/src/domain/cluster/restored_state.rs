@@ -9,6 +9,7 @@ use quorate_core::time;
 
 use crate::auth::records::{self, ApiToken};
 use crate::domain::access::mode::rotation_for_restore;
+use crate::domain::rollout::storage::skip_ids_for_restore;
 
 /// Returns the first command of a cluster that is created from `state` at the Unix time `now_ms`.
 /// It never enters the Raft log, so the size limit of a log entry does not apply.
@@ -16,7 +17,7 @@ use crate::domain::access::mode::rotation_for_restore;
 /// # Errors
 /// The system random number generator failed.
 pub fn first_command(state: &State, now_ms: u64) -> io::Result<Command> {
-    let mut writes = vec![rotation_for_restore(state)?];
+    let mut writes = vec![rotation_for_restore(state)?, skip_ids_for_restore(state)];
     writes.extend(aged_tokens(state, now_ms).map(|(key, entry, left_ms)| {
         let mutation = if left_ms == 0 {
             Mutation::Delete

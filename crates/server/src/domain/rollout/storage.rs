@@ -30,6 +30,8 @@ pub(super) const MAX_PHASE_BYTES: usize = 64 << 20;
 /// The feature level from which a rejected rollout keeps its contents. An older node would report
 /// them as rolled back.
 const REJECTED_CONTENTS_LEVEL: u32 = 12;
+/// A restored cluster's IDs continue after a multiple of this number, which keeps them easy to type.
+const RESTORED_ID_STEP: u64 = 100_000;
 
 /// A group of states whose records share a name prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,10 +156,22 @@ pub(super) fn size(state: &State, id: u64, record: &KvEntry) -> usize {
 /// Returns the ID of the next rollout, and the write that takes it. Every creation makes this
 /// write, so concurrent creations cannot exceed a limit or repeat a request ID.
 pub(super) fn take_next_id(state: &State) -> (u64, KvOp) {
+    advance_last_id(state, |last| last + 1)
+}
+
+/// Returns the write with which a restored cluster skips the IDs that the original cluster may have
+/// issued after `state`. Old logs name those IDs in commands such as `config revert --rollout-id`.
+pub(crate) fn skip_ids_for_restore(state: &State) -> KvOp {
+    advance_last_id(state, |last| (last + RESTORED_ID_STEP / 2).next_multiple_of(RESTORED_ID_STEP))
+        .1
+}
+
+/// Returns the new value of the ID counter, and the write that stores it.
+fn advance_last_id(state: &State, advance: impl FnOnce(u64) -> u64) -> (u64, KvOp) {
     let key = KvKey::new(Table::Rollout, "last-id");
     let entry = state.kv_entry(&key);
     let last = entry.and_then(|entry| serde_json::from_slice::<u64>(&entry.value).ok());
-    let id = last.unwrap_or_default() + 1;
+    let id = advance(last.unwrap_or_default());
     (id, kv::put(key, &id, entry.map(|entry| entry.modify_revision)))
 }
 

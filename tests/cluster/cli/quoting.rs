@@ -61,7 +61,6 @@ async fn suggested_commands_quote_names_and_paths() {
     cluster.node(0).stop().await;
     let data = path("data");
     fs::rename(cluster.nodes()[0].data_dir(), &data).unwrap();
-    let output = quorate(&["cluster", "recover", "--data-dir", &data]).await.expect_success();
-    let start = output.lines().find(|line| line.starts_with("Start it with")).unwrap();
-    assert_has_argument(start, &data, dir).await;
+    let output = quorate(&["backup", "restore", &path("bin"), "--data-dir", &data]).await;
+    assert_has_argument(&output.expect_failure(), &data, dir).await;
 }

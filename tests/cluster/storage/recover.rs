@@ -161,6 +161,11 @@ async fn restore_lists_suspended_work_and_alarms_until_resumed() {
     for part in ["1 suspended webhook (hook)", "1 waiting rollout (ID 1)"] {
         assert!(printed.contains(part), "{printed}");
     }
+    // A command without the node's settings would start it without TLS.
+    assert!(
+        printed.contains("with its settings") && !printed.contains("quorate serve"),
+        "{printed}"
+    );
     cluster.start_all();
     cluster.wait_ready().await;
     wait_for_alarm(&client, "1 webhook is suspended and 1 rollout is suspended").await;

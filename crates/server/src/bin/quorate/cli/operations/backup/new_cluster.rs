@@ -146,9 +146,8 @@ impl BackupOutput {
             [restored.node_id, restored.cluster_id].map(|id| format!("{id:016x}"));
         let text = format!(
             "{directory} is node {node} of the new cluster {cluster}, which starts at revision {start}\n\
-             Start it with `quorate serve --data-dir {}`. Empty nodes that list it in \
-             --peers then join it.\n",
-            shell::quote(&dir.to_string_lossy())
+             Start the node as usual, with its settings (such as TLS) and this data directory. Empty \
+             nodes that list it in --peers then join it.\n"
         );
         let items = checklist(restored, origin, *NOW_MS);
         let lines: String = items.iter().flat_map(|it| ["- ", &it.message, "\n"]).collect();

@@ -158,7 +158,11 @@ async fn restore_lists_suspended_work_and_alarms_until_resumed() {
     assert!(restore(&file, &dir).await.expect_failure().contains("cluster recover --dry-run"));
     cluster.node(0).wipe();
     let printed = restore(&file, &dir).await.expect_success();
-    for part in ["1 suspended webhook (hook)", "1 waiting rollout (ID 1)"] {
+    for part in [
+        "1 suspended webhook (hook)",
+        "1 waiting rollout (ID 1)",
+        "quorate access apply -f teams.toml",
+    ] {
         assert!(printed.contains(part), "{printed}");
     }
     // A command without the node's settings would start it without TLS.

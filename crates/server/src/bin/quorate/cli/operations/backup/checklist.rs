@@ -79,7 +79,9 @@ pub(super) fn checklist(
         RestoreOrigin::Survivor { .. } => "this node's last write",
     };
     let revoked = format!("users, passwords and tokens that were revoked after {since}");
-    add("revocations", format!("Repeat later changes: {revoked} are valid again."));
+    let task = "Remove the people who have left since then. If you have a teams file, run `quorate \
+                access apply -f teams.toml`.";
+    add("revocations", format!("Repeat later changes: {revoked} are valid again. {task}"));
     if let Some(key) = restored.state.active_key() {
         let task =
             format!("If you replaced it after {since}, run `quorate encryption rotate ID` again.");

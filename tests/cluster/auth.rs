@@ -19,6 +19,7 @@ pub(crate) mod oidc_login;
 mod oidc_providers;
 pub(crate) mod oidc_tokens;
 mod operator_key;
+mod own_password;
 mod password_guessing;
 mod password_prompt;
 mod permission_scope;

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use quorate::api::native_types::access::AccessChange;
+use quorate::codec::form::encoded;
 use quorate::settings::duration;
+use serde_json::json;
 
 use super::listing::{self, AccessListing, not_found};
 use super::revocation;
@@ -13,6 +15,9 @@ use super::role::RoleCommand;
 use super::{ChangeMessages, apply};
 use crate::cli::context::CommandContext;
 use crate::cli::context::api_command::ApiCommand;
+use crate::client::identity::Identity;
+use crate::client::response::check_response;
+use crate::terminal::output::{escape_control_chars, print_error};
 use crate::terminal::password;
 
 #[derive(Debug, Clone, Subcommand)]
@@ -135,8 +140,13 @@ impl ApiCommand for UserCommand {
             }
             Self::Password { user, overlap, password, confirmation } => {
                 let messages = user_messages("changed the password of", &user);
-                let password = password.read()?;
                 let overlap_seconds = overlap.unwrap_or_default().as_secs();
+                if is_self_service(ctx, &user).await {
+                    change_own_password(ctx, &user, &password, overlap_seconds).await?;
+                    let text = format!("{}\n", escape_control_chars(&messages.success));
+                    return Ok(ctx.format_result(&json!({"done": true, "secret": null}), text));
+                }
+                let password = password.read()?;
                 let body =
                     AccessChange::SetPassword { name: user.clone(), password, overlap_seconds };
                 if overlap_seconds == 0 {
@@ -167,6 +177,32 @@ impl ApiCommand for UserCommand {
             }
         }
     }
+}
+
+/// Returns whether the caller is `user`, and lacks the administrator's access to the native route.
+async fn is_self_service(ctx: &CommandContext, user: &str) -> bool {
+    // After an error, the change fails in the same way, and reports it.
+    let caller = Identity::fetch(&ctx.server).await;
+    caller.is_ok_and(|it| it.mode == "enforce" && !it.is_admin && it.user == user)
+}
+
+/// Changes the caller's password on the Nacos route, which needs no administrator.
+async fn change_own_password(
+    ctx: &CommandContext,
+    user: &str,
+    flags: &PasswordFlags,
+    overlap_seconds: u64,
+) -> Result<()> {
+    if overlap_seconds > 0 {
+        bail!("--overlap needs an administrator; omit it to replace your password at once");
+    }
+    let Some(password) = flags.read()? else {
+        bail!("--generate needs an administrator; omit it to type your new password");
+    };
+    let form = format!("username={}&newPassword={}", encoded(user), encoded(&password));
+    check_response(&ctx.server.put_form("/v3/auth/user", form).await?)?;
+    print_error("note: your earlier logins have ended; run `quorate login` with the new password");
+    Ok(())
 }
 
 fn user_messages(verb: &str, user: &str) -> ChangeMessages {

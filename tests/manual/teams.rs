@@ -4,8 +4,14 @@ use crate::gitops::run_with_jobs;
 use crate::markdown::Page;
 
 /// The functions of `teams_checks.sh` that follow the page's blocks.
-const CHECKS: [&str; 5] =
-    ["after_teams", "after_jobs", "after_service", "after_environment", "after_off_boarding"];
+const CHECKS: [&str; 6] = [
+    "after_teams",
+    "after_jobs",
+    "after_service",
+    "after_environment",
+    "after_operators",
+    "after_off_boarding",
+];
 
 #[test]
 #[ignore = "system: needs a network namespace, ip and git"]

@@ -10,7 +10,7 @@ credentials() { grep -E '^\S{30,}$' ~/printed; }
 export QUORATE_DATA_DIR=~/quorate-data
 declare -A tokens
 for name in root ada; do tokens[$name]=$(quorate user add $name --admin --generate); done
-for name in bob cai dan; do tokens[$name]=$(quorate user add $name --generate); done
+for name in bob cai dan eve; do tokens[$name]=$(quorate user add $name --generate); done
 enter_repository
 
 as() { QUORATE_TOKEN=${tokens[$1]} quorate "${@:2}"; }
@@ -103,6 +103,11 @@ after_environment() {
 
   # Before she leaves, Ada creates a token for a job.
   as ada token add shop.ci.staging
+}
+
+after_operators() {
+  [ "$(as eve config get prod/shop/orders.yaml)" = 'pool: 8' ]
+  denied eve config get prod/pay/billing.yaml
 }
 
 after_off_boarding() {

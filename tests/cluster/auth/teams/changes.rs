@@ -22,7 +22,7 @@ async fn dry_run_and_second_run_write_nothing() {
     assert_contains(&applied.stderr, "user password NAME --generate");
     assert_eq!(
         applied.stdout,
-        plan.replace("dry run: 34 changes not applied", "applied 34 changes")
+        plan.replace("dry run: 36 changes not applied", "applied 36 changes")
     );
     assert_contains(&teams.as_admin("namespace list").await, "stage");
 
@@ -185,7 +185,7 @@ async fn hundred_teams_need_few_requests() {
     }
     let proxy = RecordingProxy::to(teams.auth.cluster.client(0)).await;
     let applied = teams.apply_at(&proxy.url, &text, "").await.expect_success();
-    assert_contains(&applied, "applied 601 changes");
+    assert_contains(&applied, "applied 701 changes");
     let _client = connect(&teams, "t99.app.prod", "s99").await;
     let plan = teams.apply_at(&proxy.url, "[namespaces]\n[teams]", "--dry-run").await;
     assert_contains(&plan.stderr, " and 190 more\n");

@@ -116,3 +116,42 @@ async fn each_team_deploys_and_reviews_only_its_groups() {
         assert!(permissions.all(|it| !it["action"].as_str().unwrap().contains('a')), "{role}");
     }
 }
+
+#[tokio::test]
+async fn operator_aborts_and_reverts_only_own_rollouts_and_needs_approvals() {
+    let teams = TeamsCluster::start().await;
+    let sam = teams.auth.add_user("sam", "sandbox:*:*", "r").await;
+    let text = TEAMS.replace("[teams.shop]", "[teams.shop]\noperators = ['sam']");
+    teams.apply(text, "").await.expect_success();
+    let publish = |team: &str, content: &str| {
+        format!("config publish prod/{team}/app --file {}", teams.write(content, content))
+    };
+    for team in ["shop", "pay"] {
+        teams.as_admin(&publish(team, "old")).await;
+    }
+    teams.require_approvals().await;
+
+    for (id, team, reviewer) in [(1, "shop", &teams.bob), (2, "pay", &teams.eve)] {
+        teams.as_admin(&format!("{} --request-approval", publish(team, "new"))).await;
+        teams.run(reviewer, &format!("rollout approve {id}")).await.expect_success();
+        teams.as_admin(&format!("rollout wait {id}")).await;
+    }
+    teams.run(&teams.ada, "config revert --rollout-id 1").await.expect_failure();
+    teams.run(&sam, "config revert --rollout-id 1").await.expect_success();
+    teams.run(&sam, "config revert --rollout-id 2").await.expect_failure();
+    assert_eq!(teams.as_admin("config get prod/pay/app").await.trim(), "new");
+
+    for team in ["shop", "pay"] {
+        teams.as_admin(&format!("{} --request-approval", publish(team, "next"))).await;
+    }
+    teams.run(&sam, "rollout approve 3").await.expect_failure();
+    teams.run(&sam, "rollout abort 3").await.expect_success();
+    teams.run(&sam, "rollout abort 4").await.expect_failure();
+    teams.as_admin("rollout abort 4").await;
+
+    let own = publish("shop", "own");
+    assert_contains(&teams.run(&sam, &own).await.expect_failure(), "--request-approval");
+    teams.run(&sam, &format!("{own} --emergency now")).await.expect_failure();
+    teams.run(&sam, &format!("{own} --request-approval")).await.expect_success();
+    assert_eq!(teams.run(&sam, "config get prod/shop/app").await.expect_success().trim(), "old");
+}

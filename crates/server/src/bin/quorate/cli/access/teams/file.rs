@@ -57,6 +57,9 @@ pub(super) struct TeamSection {
     pub(super) developers: Vec<Word>,
     #[serde(default)]
     pub(super) reviewers: Vec<Word>,
+    /// The people who are on call.
+    #[serde(default)]
+    pub(super) operators: Vec<Word>,
     #[serde(default)]
     pub(super) applications: BTreeMap<Word, ApplicationSection>,
 }

@@ -56,10 +56,12 @@ pub(super) fn derive(file: &TeamsFile) -> BTreeMap<String, DerivedRole<'_>> {
         let nobody: &[Word] = &[];
         let mut developers = BTreeSet::new();
         let mut reviewers = BTreeSet::new();
+        let mut operators = BTreeSet::new();
         for (name, namespace) in &file.namespaces {
             let none = || RoleGrants { id: namespace.id(name).get_ref(), all: BTreeSet::new() };
             developers.extend(none().for_developers(section, namespace.developers));
             reviewers.extend(none().for_groups(section, "mv"));
+            operators.extend(none().for_groups(section, "rw"));
             let function = format!("{CI}:{}", name.get_ref());
             add(&function, team, none().for_groups(section, "rw"), nobody);
             for (application, entry) in &section.applications {
@@ -70,6 +72,7 @@ pub(super) fn derive(file: &TeamsFile) -> BTreeMap<String, DerivedRole<'_>> {
         }
         add("developers", team, developers, section.developers.as_slice());
         add("reviewers", team, reviewers, section.reviewers.as_slice());
+        add("operators", team, operators, section.operators.as_slice());
     }
     roles
 }

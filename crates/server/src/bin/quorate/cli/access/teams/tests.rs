@@ -124,7 +124,7 @@ fn hyphens_do_not_make_names_collide() {
     let accounts: Vec<_> = roles.keys().filter_map(|role| roles::account_of(role)).collect();
     let expected = ["a-b.c.prod", "a-b.ci.prod", "a.b-c.prod", "a.ci.prod", "a.developers.prod"];
     assert_eq!(accounts, expected);
-    assert_eq!(roles.len(), expected.len() + 4);
+    assert_eq!(roles.len(), expected.len() + 6);
 }
 
 #[test]

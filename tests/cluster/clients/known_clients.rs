@@ -289,3 +289,28 @@ async fn list_of_clients_counts_outdated_configs_also_after_restart() {
     publish(&auth, SHARED, SHARED_TEXT).await;
     check(&auth, "dev", json!([["payments", 0]])).await;
 }
+
+#[tokio::test]
+async fn own_write_and_dubbo_lookup_are_not_outdated() {
+    const MAPPING: &str = "dev/mapping/demo.Pay";
+    const ROUTES: &str = "dev/mapping/routes.yaml";
+    let auth = AuthCluster::start(1).await;
+    let check = async |expected: Value| {
+        wait_until_eq(expected, async || {
+            let page = complete(&auth, auth.token("nacos"), "clients?summary=true").await;
+            let all = page["applications"].as_array().unwrap().iter();
+            all.map(|it| json!([it["name"], it["withOutdatedConfigs"]])).collect()
+        })
+        .await;
+    };
+    let mut billing = connect(&auth, 1, "billing").await;
+    for (name, content) in [(MAPPING, "billing"), (ROUTES, "a: 1")] {
+        billing.read(name).await;
+        assert!(billing.publish(name, content).await);
+    }
+    check(json!([["billing", 0]])).await;
+    publish(&auth, MAPPING, "billing,refunds").await;
+    check(json!([["billing", 0]])).await;
+    publish(&auth, ROUTES, "a: 2").await;
+    check(json!([["billing", 1]])).await;
+}

@@ -23,6 +23,7 @@ use crate::api::params;
 use crate::auth::{Allowed, Caller, Read, Resource as _};
 use crate::codec::form::encoded;
 use crate::codec::lenient_json::{JsonError, JsonFields};
+use crate::domain::clients::usage::ReadVersion;
 use crate::domain::config::large_content::is_large;
 use crate::domain::config::masking::write_check::authorize_comparison;
 use crate::domain::config::{self, PublishRequest};
@@ -239,12 +240,31 @@ pub(super) async fn publish(
     }
     let started = std::time::Instant::now();
     let key = GroupKey::clone(&request.key);
+    let md5 = request.md5;
     let outcome = config::publish(&server.app.node, request, server.app.deadline()).await;
     server.app.metrics.record_publish(started.elapsed());
+    if outcome.is_ok() {
+        record_own_version(context, &key, md5);
+    }
     Ok(empty_output(outcome.map(drop).map_err(|failure| {
         server.app.record_failed_write(connection.config_writer(), &key, &failure);
         to_grpc_error(&failure)
     })))
+}
+
+/// Replaces the version that a client has read with the one that it has published. A listener is left
+/// alone, because it still has to receive the change.
+fn record_own_version(context: RequestContext<'_>, key: &GroupKey, md5: Md5) {
+    let app = &context.server.app;
+    let connection = &**context.connection;
+    if !connection.history.lock().has_only_read(key) {
+        return;
+    }
+    let (current, _) = app.node.store().resolve(key, || connection.labels());
+    let Some(own) = current.filter(|it| it.md5() == md5) else { return };
+    let version = Some(ReadVersion::from(&own));
+    app.usage.record_read(key, &read_source::identify(context), version);
+    connection.history.record_config(key, |it| it.read(key, version));
 }
 
 /// The reason why a request is not a valid publish.

@@ -280,6 +280,7 @@ async fn survey<T: Send + 'static>(
         let mut groups =
             grouping::group(processes, &viewer, &changes, &credentials, &mut suggester);
         held_items::add(&mut groups, &holders);
+        held_items::clear_dubbo_lookups(&mut groups, &node.store().snapshot());
         if !sees_all {
             groups.retain(|group| !group.items.is_empty());
         }

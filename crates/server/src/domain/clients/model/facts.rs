@@ -93,6 +93,11 @@ impl ChannelHistory {
         }
     }
 
+    /// Returns whether the channel has read a config, and does not listen to it.
+    pub(crate) fn has_only_read(&self, key: &GroupKey) -> bool {
+        self.configs.get(key).is_some_and(|it| !it.is_listening)
+    }
+
     /// Records a listener that has the content `sent`, and should have `current`.
     pub(crate) fn listen(&mut self, key: &GroupKey, sent: Option<Md5>, current: Option<Md5>) {
         self.confirm(key, sent, current);

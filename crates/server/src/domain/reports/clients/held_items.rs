@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use quorate_core::store::State;
+
 use super::grouping::ClientGroup;
 use super::row::ClientItem;
 use crate::domain::clients::item::{ItemName, ItemRelation, ItemStatus};
+use crate::domain::operation::dubbo::{has_dubbo_name, is_dubbo_data};
 use crate::domain::reports::holdings::{Holder, HoldingDetails, HoldingMode};
 
 /// Gives each config the version of the client's process that is furthest behind, and adds the
@@ -32,6 +35,29 @@ pub(super) fn add(groups: &mut [ClientGroup], holders: &[Holder<'_>]) {
             let mut item = ClientItem::new(name, ItemRelation::Reads, ItemStatus::Ok);
             set_version(&mut item, held);
             items.push(item);
+        }
+        items.sort_by_key(ClientItem::rank);
+        group.items = items.into();
+    }
+}
+
+/// Removes the outdated versions of Dubbo's own data that clients have only read. Dubbo looks such
+/// data up for one decision, and listens to the data that it keeps.
+pub(super) fn clear_dubbo_lookups(groups: &mut [ClientGroup], state: &State) {
+    let is_lookup = |item: &ClientItem| {
+        item.relation == ItemRelation::Reads
+            && item.is_outdated()
+            && item.item.config_key().is_some_and(|key| {
+                has_dubbo_name(key.parts())
+                    && state.config(&key).is_none_or(|entry| is_dubbo_data(&key, entry))
+            })
+    };
+    for group in groups.iter_mut().filter(|it| it.items.iter().any(is_lookup)) {
+        let mut items = group.items.to_vec();
+        for item in items.iter_mut().filter(|it| is_lookup(it)) {
+            item.state = None;
+            item.revision = None;
+            item.current_revision = None;
         }
         items.sort_by_key(ClientItem::rank);
         group.items = items.into();

@@ -238,7 +238,10 @@ async fn login_saves_private_token_for_its_server_only() {
 
     admin_ok(&guarded.cluster, &["user", "disable", "dev"]).await;
     let error = shell.run(&whoami).await.expect_failure();
-    assert!(error.contains("saved login of user \"dev\""), "{error}");
+    assert!(
+        error.contains("saved login of user \"dev\", which is invalid or has expired"),
+        "{error}"
+    );
     assert!(error.contains("Run `quorate login` again"), "{error}");
     let logout = shell.run(&format!("logout --server {server}")).await.expect_success();
     assert_eq!(logout, format!("logged out of {server}\n"));

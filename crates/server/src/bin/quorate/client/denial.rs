@@ -44,7 +44,9 @@ impl CredentialKind {
                  instead pass --data-dir as a user who can read that directory"
             }
             Self::Password(_) => "Check that the user exists and is enabled",
-            Self::SavedLogin(_) => "Run `quorate login` again",
+            Self::SavedLogin(_) => {
+                "Run `quorate login` again. If that fails, ask an administrator to check the user"
+            }
             Self::Token => {
                 "Check that the token belongs to this cluster and has not expired or been revoked, or \
                  create a new one with `quorate token add`"
@@ -112,9 +114,9 @@ impl Denial<'_> {
                 return Some(format!("authentication required: {detail}. {advice}"));
             }
             let name = credential.describe();
-            let reason = reason.trim_end_matches(['.', '!']);
+            let cause = describe_rejection(reason);
             return Some(format!(
-                "authentication failed: the server rejected {name} ({reason}). {advice}"
+                "authentication failed: the server rejected {name}{cause}. {advice}"
             ));
         }
         if message.starts_with(FORBIDDEN) {
@@ -144,6 +146,17 @@ impl Denial<'_> {
         };
         Some(format!("permission denied: {}. {advice}", message.trim().trim_end_matches('.')))
     }
+}
+
+/// Returns the clause that says why a credential was rejected. It keeps only a specific cause.
+fn describe_rejection(reason: &str) -> String {
+    const GENERIC: [&str; 3] = ["token invalid!", "token expired!", "User not found! Please"];
+    let split = reason.split_once(" Reason: a caller with invalid or expired credentials");
+    let cause = split.map_or(reason, |(cause, _)| cause);
+    if !cause.contains(" Reason: ") && GENERIC.iter().any(|it| cause.starts_with(it)) {
+        return ", which is invalid or has expired".to_owned();
+    }
+    format!(" ({})", cause.trim_end_matches(['.', '!']))
 }
 
 #[cfg(test)]
@@ -179,6 +192,18 @@ mod tests {
         assert!(anonymous.ends_with("or pass --cluster-secret-file"), "{anonymous}");
         let signed = explain(CredentialKind::ClusterSecret, None, body).unwrap();
         assert!(signed.contains("Check that the file matches"), "{signed}");
+    }
+
+    #[test]
+    fn rejection_keeps_only_a_specific_cause() {
+        let generic = "Reason: a caller with invalid or expired credentials does not have access";
+        for (reason, expected) in [
+            (format!("token invalid!. {generic}"), ", which is invalid or has expired"),
+            (format!("wrong audience. {generic}"), " (wrong audience)"),
+            ("token invalid!. Reason: blocked".to_owned(), " (token invalid!. Reason: blocked)"),
+        ] {
+            assert_eq!(describe_rejection(&reason), expected);
+        }
     }
 
     #[test]

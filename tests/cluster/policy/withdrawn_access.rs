@@ -213,6 +213,9 @@ async fn approval_counts_only_while_its_reviewer_could_give_it() {
     assert_eq!(approvers(&completed), ["eve"]);
     let timeline = completed["timeline"].as_array().unwrap();
     assert!(timeline.iter().any(|it| it["event"] == "approved" && it["user"] == "bob"));
+    let shown = dev.admin.cli(&["rollout", "show", &id.to_string()], "").await.expect_success();
+    assert!(shown.contains("approved (bob), no longer counts"), "{shown}");
+    assert_eq!(shown.matches("no longer counts").count(), 1, "{shown}");
 }
 
 #[tokio::test]

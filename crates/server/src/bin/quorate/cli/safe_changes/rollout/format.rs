@@ -117,6 +117,12 @@ pub(super) fn timeline_line(rollout: &RolloutView, entry: &TimelineEntry) -> Str
     if !entry.user.is_empty() {
         line.push_str(&format!(" ({})", entry.user));
     }
+    // The rollout lists only the approvals that count. An author's name can be truncated.
+    let is_counted =
+        rollout.approvals.iter().any(|it| it.user == entry.user || it.time == entry.time);
+    if entry.event == "approved" && !is_counted {
+        line.push_str(", no longer counts");
+    }
     if !entry.message.is_empty() {
         line.push_str(&format!(": {}", entry.message));
     }

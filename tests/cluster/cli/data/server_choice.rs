@@ -54,3 +54,29 @@ async fn flag_never_loses_to_inherited_server() {
     assert!(!printed.contains("--server") && !printed.contains("--profile"), "{printed}");
     assert_eq!(cli.ok("config get a").await, "prod");
 }
+
+#[tokio::test]
+async fn data_dir_of_stopped_node_selects_no_other_node() {
+    let mut first = Cluster::start_standalone(&Options::default()).await;
+    let second = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&second);
+    cli.publish("a", "second").await;
+    first.node(0).kill();
+    let stopped = first.nodes()[0].data_dir();
+    let running = second.nodes()[0].data_dir();
+    // The second node now has the address that the first one recorded.
+    std::fs::copy(running.join("ports.json"), stopped.join("ports.json")).unwrap();
+    let stopped = stopped.to_str().unwrap();
+    let running = running.to_str().unwrap();
+
+    let expected = format!("the node in {stopped} is not running");
+    for line in ["config delete a -y", "backup ~/backup", "health"] {
+        cli.fails(&format!("{line} --data-dir {stopped}"), &expected).await;
+    }
+    let output = quorate_with(&["config", "get", "a"], &[("QUORATE_DATA_DIR", stopped)], "").await;
+    Cli::check(&output, 1, &expected);
+
+    cli.ok(&format!("health --data-dir {running}")).await;
+    cli.ok(&format!("health --data-dir {stopped} --server {}", cli.server)).await;
+    assert_eq!(cli.ok(&format!("config get a --data-dir {running}")).await, "second");
+}

@@ -5,7 +5,7 @@
 //! [`resource_name`], [`current_config`], [`config_metadata`] and [`change_request`] describe
 //! configurations and changes to them, and [`identity`] describes the caller. [`server_release`]
 //! rejects a server that is too old for a request, and [`rate_limit`] waits for one that limits the
-//! request rate.
+//! request rate. [`stopped_node`] rejects a server that has taken over a local node's address.
 
 pub(crate) mod change_request;
 pub(crate) mod config_metadata;
@@ -23,6 +23,7 @@ pub(crate) mod resource_pattern;
 pub(crate) mod response;
 pub(crate) mod saved_logins;
 pub(crate) mod server_release;
+pub(crate) mod stopped_node;
 mod stream;
 mod url_prefix;
 
@@ -133,8 +134,8 @@ impl ApiClient {
     pub(crate) fn open(connect_options: &ConnectOptions) -> Result<Self> {
         let ConnectOptions { secret_file, token_file, token, username, data_dir, .. } =
             connect_options;
-        if connect_options.server.is_empty() {
-            endpoints::node_address(data_dir)?;
+        if connect_options.requires_own_node {
+            stopped_node::check_address(data_dir)?;
         }
         let endpoints = ServerEndpoints::parse(&connect_options.server)?;
         let tls = connect_options.tls(&endpoints)?;

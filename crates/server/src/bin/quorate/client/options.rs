@@ -32,6 +32,8 @@ pub(crate) struct ConnectOptions {
     pub(crate) logins_file: Option<PathBuf>,
     /// False if a flag selects the operator key or the cluster secret instead of a saved login.
     pub(crate) allows_saved_login: bool,
+    /// True if the user selected the server by naming `data_dir`, so that no other node may respond.
+    pub(crate) requires_own_node: bool,
 }
 
 impl ConnectOptions {

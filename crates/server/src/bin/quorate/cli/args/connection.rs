@@ -174,12 +174,20 @@ impl<'a> ClientFlags<'a> {
         profile::variable(&self.profile, self.environment, name).filter(|text| !text.is_empty())
     }
 
+    /// Returns true if a flag, a variable or the profile names a data directory.
+    pub(in crate::cli) fn names_data_dir(&self) -> bool {
+        self.connection.node_data_dir.is_some() || self.variable("QUORATE_DATA_DIR").is_some()
+    }
+
     /// Returns the connection options. The default server is the node in the data directory.
     /// `server` stays empty if `--data-dir` has no node, so that the flag never selects another one.
     pub(in crate::cli) fn connect_options(&self) -> ConnectOptions {
         let mut options = self.explicit_connect_options();
         if options.server.is_empty() {
-            let is_named = self.connection.node_data_dir.is_some();
+            // The image sets QUORATE_DATA_DIR, also for a container that runs only the CLI.
+            let is_named = self.connection.node_data_dir.is_some()
+                || self.names_data_dir() && local_node(&options.data_dir).is_some();
+            options.requires_own_node = is_named;
             // The default data directory may belong to a node that stopped long ago, so use its
             // address only if it accepts a connection.
             let is_usable = |address: &SocketAddr| {
@@ -218,6 +226,7 @@ impl<'a> ClientFlags<'a> {
             data_dir: data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR).into(),
             logins_file: profile::directory(self.environment).map(|path| path.join("logins.json")),
             allows_saved_login,
+            requires_own_node: false,
         }
     }
 }

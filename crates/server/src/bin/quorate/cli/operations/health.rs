@@ -20,8 +20,8 @@ use serde_json::json;
 
 use self::args::HealthArgs;
 use crate::cli::args::connection::{ClientFlags, local_node};
-use crate::client::ConnectOptions;
 use crate::client::endpoints::{ServerEndpoint, ServerEndpoints, node_address};
+use crate::client::{ConnectOptions, stopped_node};
 use crate::terminal::output;
 
 /// The nodes that `quorate health` checks.
@@ -56,15 +56,16 @@ impl NodeHealth {
 impl HealthArgs {
     /// Selects the nodes from the flags, the environment and the data directory.
     pub(in crate::cli) fn target(&self, flags: &ClientFlags<'_>) -> HealthTarget {
-        let has_data_dir = flags.connection.node_data_dir.is_some()
-            || flags.variable("QUORATE_DATA_DIR").is_some();
-        let connect_options = flags.explicit_connect_options();
+        let has_data_dir = flags.names_data_dir();
+        let mut connect_options = flags.explicit_connect_options();
         // A container probe must check its own node even if QUORATE_SERVER names another.
         let uses_server = flags.connection.names_server()
             || !has_data_dir && local_node(&connect_options.data_dir).is_none();
         let server =
             Some(connect_options.server.clone()).filter(|it| uses_server && !it.is_empty());
-        HealthTarget { server: self.http.clone().or(server), connect_options }
+        let server = self.http.clone().or(server);
+        connect_options.requires_own_node = has_data_dir && server.is_none();
+        HealthTarget { server, connect_options }
     }
 
     /// Checks the nodes, and returns exit code 0 if all are ready. Text goes to standard error and
@@ -100,7 +101,11 @@ impl HealthArgs {
             let endpoints = ServerEndpoints::parse(&server)?;
             let tls = target.connect_options.tls(&endpoints)?;
             let checks = endpoints.nodes.iter().map(|node| self.check(node, tls.clone()));
-            Ok(futures_util::future::join_all(checks).await)
+            let nodes = futures_util::future::join_all(checks).await;
+            if target.connect_options.requires_own_node && nodes.iter().any(|node| node.ready) {
+                stopped_node::check_lock(&target.connect_options.data_dir)?;
+            }
+            Ok(nodes)
         });
         // A DNS lookup that timed out must not delay the exit.
         runtime.shutdown_background();
@@ -205,6 +210,7 @@ mod tests {
             data_dir: data_dir.into(),
             logins_file: None,
             allows_saved_login: false,
+            requires_own_node: false,
         };
         let args = HealthArgs { http: None, timeout: Duration::from_secs(3), voter: false };
         let target = HealthTarget { server, connect_options };

@@ -1,7 +1,8 @@
 //! `--profile` and `--data-dir` never lose to a server that the command inherits.
 
 use super::Cli;
-use crate::harness::{Cluster, Options, quorate_with};
+use crate::auth::fixture::AuthCluster;
+use crate::harness::{Cluster, Options, QUORATE, clear_quorate_env, quorate_with};
 
 #[tokio::test]
 async fn flag_never_loses_to_inherited_server() {
@@ -79,4 +80,41 @@ async fn data_dir_of_stopped_node_selects_no_other_node() {
     cli.ok(&format!("health --data-dir {running}")).await;
     cli.ok(&format!("health --data-dir {stopped} --server {}", cli.server)).await;
     assert_eq!(cli.ok(&format!("config get a --data-dir {running}")).await, "second");
+}
+
+#[tokio::test]
+async fn profile_token_is_sent_to_every_spelling_of_its_server() {
+    let auth = AuthCluster::start(1).await;
+    let mut cli = Cli::new(&auth.cluster);
+    let url = cli.server.clone();
+    let profile = format!("[a]\nserver = '{url}'\ntoken = '{}'\n", auth.token("dev"));
+    cli.save("quorate/profiles.toml", &profile);
+    for server in [format!("{url}/"), format!("{url}/nacos"), url.replace("http://", "")] {
+        cli.server = server;
+        assert_eq!(cli.json("whoami --profile a").await["user"], "dev", "{}", cli.server);
+    }
+    // The list also has a node that the profile does not name.
+    cli.server = format!("{url},{url}/other");
+    cli.fails("whoami --profile a", "authentication required").await;
+}
+
+#[tokio::test]
+async fn profile_gets_default_operator_key_only_for_that_node() {
+    let local = Cluster::start_standalone(&Options::default()).await;
+    let other = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&local);
+    let other_url = Cli::new(&other).server;
+    let profiles = format!("[local]\nserver = '{}'\n[other]\nserver = '{other_url}'\n", cli.server);
+    cli.save("quorate/profiles.toml", &profiles);
+    let home = cli.home.path();
+    std::os::unix::fs::symlink(local.nodes()[0].data_dir(), home.join("quorate-data")).unwrap();
+    for (profile, has_key) in [("local", true), ("other", false)] {
+        let mut command = tokio::process::Command::new(QUORATE);
+        clear_quorate_env(command.as_std_mut());
+        command.args(["whoami", "--profile", profile]);
+        let output = command.current_dir(home).env("XDG_CONFIG_HOME", home).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(stdout.contains("operator key"), has_key, "{stdout}");
+    }
 }

@@ -162,7 +162,7 @@ impl ApiClient {
             token =
                 login.map(|it| ClientCredentials::SavedLogin { user: it.user, token: it.token });
         }
-        if token.is_none() && is_local {
+        if token.is_none() && is_local && connect_options.allows_operator_key {
             server.key_file = Some(data_dir.join(OPERATOR_KEY));
             server.reload_operator_key();
         }

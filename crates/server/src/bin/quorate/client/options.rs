@@ -32,6 +32,8 @@ pub(crate) struct ConnectOptions {
     pub(crate) logins_file: Option<PathBuf>,
     /// False if a flag selects the operator key or the cluster secret instead of a saved login.
     pub(crate) allows_saved_login: bool,
+    /// False if a profile names a server, and `data_dir` is only the default and has another node.
+    pub(crate) allows_operator_key: bool,
     /// True if the user selected the server by naming `data_dir`, so that no other node may respond.
     pub(crate) requires_own_node: bool,
 }

@@ -98,7 +98,8 @@ impl<'a> ClientFlags<'a> {
         let is_other_server = match self.server_override() {
             Some(server) => {
                 self.check_named_profile(&profile, &server)?;
-                profile.get("server") != Some(&server)
+                let own = profile.get("server").map(|own| node_urls(own)).unwrap_or_default();
+                !node_urls(&server).iter().all(|url| own.contains(url))
             }
             // The flag --data-dir also takes precedence over an inherited profile's server.
             None if given.node_data_dir.is_some() && given.profile.is_none() => {
@@ -115,14 +116,12 @@ impl<'a> ClientFlags<'a> {
     /// Fails if `--profile` and `QUORATE_SERVER` name different clusters. The profile cannot simply
     /// win, because the other variables, such as `QUORATE_TOKEN`, would be sent to its cluster.
     fn check_named_profile(&self, profile: &Profile, server: &str) -> Result<()> {
-        let urls =
-            |text: &str| ServerEndpoints::parse(text).map(|it| it.urls()).unwrap_or_default();
         let shown = |text: &str| without_credentials(text.to_owned()).unwrap_or_default();
         if self.connection.server.is_none()
             && let Some(name) = &self.connection.profile
             && let Some(own) = profile.get("server").or(profile.get("data_dir"))
             && !own.is_empty()
-            && !urls(own).iter().any(|url| urls(server).contains(url))
+            && !node_urls(own).iter().any(|url| node_urls(server).contains(url))
         {
             bail!(
                 "profile {name:?} selects {}, but QUORATE_SERVER is {}: unset the variable, or pass \
@@ -213,6 +212,9 @@ impl<'a> ClientFlags<'a> {
         let allows_saved_login = flags.node_data_dir.is_none() && secret_file.is_none();
         let data_dir = either(flags.node_data_dir, "QUORATE_DATA_DIR");
         let server = self.server_override().or_else(|| self.profile.get("server").cloned());
+        let allows_operator_key = data_dir.is_some()
+            || !self.profile.contains_key("server")
+            || server.as_deref().is_some_and(lists_default_node);
         ConnectOptions {
             server: server.unwrap_or_default(),
             ca_file: either(flags.ca_file, "QUORATE_CA_FILE").map(Into::into),
@@ -226,9 +228,28 @@ impl<'a> ClientFlags<'a> {
             data_dir: data_dir.as_deref().unwrap_or(DEFAULT_DATA_DIR).into(),
             logins_file: profile::directory(self.environment).map(|path| path.join("logins.json")),
             allows_saved_login,
+            allows_operator_key,
             requires_own_node: false,
         }
     }
+}
+
+/// Returns the URLs in a form that is the same for all spellings of a node's address.
+fn node_urls(server: &str) -> Vec<String> {
+    let nodes = ServerEndpoints::parse(server).map(|it| it.nodes).unwrap_or_default();
+    let url = |node: &ServerEndpoint| {
+        node.origin() + node.prefix.strip_suffix("/nacos").unwrap_or(node.prefix.as_str())
+    };
+    nodes.iter().map(url).collect()
+}
+
+/// Returns true if `server` lists the node of the default data directory.
+fn lists_default_node(server: &str) -> bool {
+    local_node(Path::new(DEFAULT_DATA_DIR)).is_some_and(|address| {
+        let own = [address.to_string(), format!("localhost:{}", address.port())];
+        ServerEndpoints::parse(server)
+            .is_ok_and(|it| it.nodes.iter().any(|node| own.contains(&node.address)))
+    })
 }
 
 /// Removes user information and queries from server URLs. The client ignores both.

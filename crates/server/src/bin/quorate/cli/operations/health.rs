@@ -210,6 +210,7 @@ mod tests {
             data_dir: data_dir.into(),
             logins_file: None,
             allows_saved_login: false,
+            allows_operator_key: false,
             requires_own_node: false,
         };
         let args = HealthArgs { http: None, timeout: Duration::from_secs(3), voter: false };

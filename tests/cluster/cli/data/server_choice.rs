@@ -31,7 +31,10 @@ async fn flag_never_loses_to_inherited_server() {
     let server = ("QUORATE_SERVER", prod_url);
     for (profile, target) in [("staging", staging_url), ("local", data_dir.as_str())] {
         let output = run(&format!("config delete a --profile {profile}"), &[server]).await;
-        Cli::check(&output, 2, &format!("selects {target}, but QUORATE_SERVER is {prod_url}"));
+        let expected = format!("selects {target}, but QUORATE_SERVER is {prod_url}");
+        Cli::check(&output, 2, &expected);
+        let output = run("config delete a", &[server, ("QUORATE_PROFILE", profile)]).await;
+        Cli::check(&output, 2, &expected);
     }
     for (flags, variables, expected) in [
         (format!("--data-dir {data_dir}"), vec![server], "staging"),
@@ -41,7 +44,8 @@ async fn flag_never_loses_to_inherited_server() {
         (format!("--profile staging --server {staging_url}"), vec![server], "staging"),
         ("--profile plain".to_owned(), vec![server], "prod"),
         ("--profile list".to_owned(), vec![server], "prod"),
-        ("-n public".to_owned(), vec![server, ("QUORATE_PROFILE", "staging")], "prod"),
+        ("-n public".to_owned(), vec![server, ("QUORATE_PROFILE", "list")], "prod"),
+        (format!("--server {prod_url}"), vec![server, ("QUORATE_PROFILE", "staging")], "prod"),
     ] {
         let output = run(&format!("config get a {flags}"), &variables).await;
         assert_eq!(output.expect_success(), expected, "{flags} {variables:?}");

@@ -113,12 +113,12 @@ impl<'a> ClientFlags<'a> {
         Ok(Self { profile, ..self })
     }
 
-    /// Fails if `--profile` and `QUORATE_SERVER` name different clusters. The profile cannot simply
-    /// win, because the other variables, such as `QUORATE_TOKEN`, would be sent to its cluster.
+    /// Fails if a named profile and `QUORATE_SERVER` select different clusters. The profile cannot
+    /// simply win, because other variables, such as `QUORATE_TOKEN`, would be sent to its cluster.
     fn check_named_profile(&self, profile: &Profile, server: &str) -> Result<()> {
         let shown = |text: &str| without_credentials(text.to_owned()).unwrap_or_default();
         if self.connection.server.is_none()
-            && let Some(name) = &self.connection.profile
+            && let Some(name) = self.profile_name()
             && let Some(own) = profile.get("server").or(profile.get("data_dir"))
             && !own.is_empty()
             && !node_urls(own).iter().any(|url| node_urls(server).contains(url))
@@ -138,6 +138,11 @@ impl<'a> ClientFlags<'a> {
         self.connection.server.clone().or_else(|| self.cluster_variable("QUORATE_SERVER"))
     }
 
+    /// Returns `--profile` or `QUORATE_PROFILE`.
+    fn profile_name(&self) -> Option<String> {
+        self.connection.profile.clone().or_else(|| self.cluster_variable("QUORATE_PROFILE"))
+    }
+
     /// Returns a variable that selects a cluster, unless `--data-dir` selects a node instead.
     fn cluster_variable(&self, name: &str) -> Option<String> {
         let given = &self.connection;
@@ -151,7 +156,7 @@ impl<'a> ClientFlags<'a> {
     pub(in crate::cli) fn to_shell_words(&self) -> String {
         let given = &self.connection;
         let server = self.server_override();
-        let profile = given.profile.clone().or_else(|| self.cluster_variable("QUORATE_PROFILE"));
+        let profile = self.profile_name();
         let flags = [
             ("--server", &server.and_then(without_credentials)),
             ("--username", &given.username),

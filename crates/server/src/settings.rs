@@ -334,8 +334,7 @@ impl Settings {
     pub fn check_variable_names(&self) -> Result<(), SettingsErrors> {
         let error = |(name, value): (String, String)| {
             let setting = schema::misspelled_setting(&name, &value)?;
-            let advice = format!("rename it to {}, or remove it", setting.env);
-            (!self.names.has(setting.key)).then(|| format!("{name}: unknown variable; {advice}"))
+            (!self.names.has(setting.key)).then(|| schema::misspelling_message(&name, setting.env))
         };
         let errors: Vec<String> = schema::process_variables().filter_map(error).collect();
         if errors.is_empty() { Ok(()) } else { Err(SettingsErrors(errors)) }

@@ -118,11 +118,20 @@ async fn removed_variable_prevents_startup() {
 
 #[tokio::test]
 async fn misspelled_variable_prevents_startup() {
-    let variables = [("QUORATE_ENCRYPTION_KEYFILE", "keys"), ("QUORATE_PEER", "127.0.0.1:1")];
+    let variables = [
+        ("QUORATE_ENCRYPTION_KEYFILE", "keys"),
+        ("QUORATE_PEER", "127.0.0.1:1"),
+        ("QUORATE_AUTH_MODE", "enforce"),
+        ("QUORATE_AUTH_ENABLED", "true"),
+        ("QUORATE_ENCRYPTION_KEY", "key"),
+    ];
     let stderr = startup_error(&["--http-listen", "127.0.0.1:0"], &variables).await;
     for expected in [
         "QUORATE_ENCRYPTION_KEYFILE: unknown variable; rename it to QUORATE_ENCRYPTION_KEY_FILE",
         "QUORATE_PEER: unknown variable; rename it to QUORATE_PEERS",
+        "QUORATE_AUTH_MODE: unknown variable; rename it to QUORATE_AUTH,",
+        "QUORATE_AUTH_ENABLED: unknown variable; rename it to QUORATE_AUTH,",
+        "QUORATE_ENCRYPTION_KEY: unknown variable; set QUORATE_ENCRYPTION_KEY_FILE to the path",
     ] {
         assert!(stderr.contains(expected), "{stderr}");
     }
@@ -138,6 +147,12 @@ async fn unknown_or_empty_removed_variable_only_warns() {
         .env("QUORATE_LOG_LEVEL", "debug")
         .env("QUORATE_OF_A_LATER_RELEASE", "x")
         .env("QUORATE_PORT", "tcp://127.0.0.1:8848")
+        // Kubernetes and Docker set these for a service that is named quorate-auth.
+        .env("QUORATE_AUTH_PORT", "tcp://127.0.0.1:8848")
+        .env("QUORATE_AUTH_PORT_8848_TCP_ADDR", "127.0.0.1")
+        .env("QUORATE_AUTH_SERVICE_HOST", "127.0.0.1")
+        .env("QUORATE_AUTH_NAME", "/node/quorate-auth")
+        .env("QUORATE_AUTH_ENV_MODE", "x")
         .env("QUORATE_TOKEN_FILE", "token");
     let cluster = Cluster::start_standalone(&options).await;
     for hint in ["did you mean QUORATE_HTTP_LISTEN?", "did you mean QUORATE_RAFT_HEARTBEAT?"] {

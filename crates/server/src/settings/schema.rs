@@ -61,21 +61,24 @@ fn env_name(key: &str) -> String {
     format!("QUORATE_{}", key.to_ascii_uppercase())
 }
 
-/// `QUORATE_` variables that the CLI or the tests use, and that are not settings.
-const NON_SETTING_VARIABLES: [&str; 12] = [
-    "QUORATE_CONFIG",
-    "QUORATE_SERVER",
-    "QUORATE_PROFILE",
-    "QUORATE_PROFILES",
-    "QUORATE_NAMESPACE",
-    "QUORATE_TOKEN",
-    "QUORATE_TOKEN_FILE",
-    "QUORATE_CA_FILE",
-    "QUORATE_CERTIFICATE_FILE",
-    "QUORATE_KEY_FILE",
-    "QUORATE_CRASH_AT",
-    "QUORATE_TEST_BOUNDS",
+/// The variables with which the CLI selects its server, credentials and data, without `QUORATE_`.
+const CLI_VARIABLES: [&str; 13] = [
+    "SERVER",
+    "PROFILE",
+    "PROFILES",
+    "NAMESPACE",
+    "TOKEN",
+    "TOKEN_FILE",
+    "CA_FILE",
+    "CERTIFICATE_FILE",
+    "KEY_FILE",
+    "CLUSTER_SECRET_FILE",
+    "CONTEXT_PATH",
+    "DATA_DIR",
+    "ENCRYPTION_KEY_FILE",
 ];
+/// The other variables that are not settings, without `QUORATE_`.
+const OTHER_VARIABLES: [&str; 3] = ["CONFIG", "CRASH_AT", "TEST_BOUNDS"];
 
 /// Returns the names and values of this process's environment variables.
 pub(crate) fn process_variables() -> impl Iterator<Item = (String, String)> {
@@ -84,8 +87,9 @@ pub(crate) fn process_variables() -> impl Iterator<Item = (String, String)> {
 }
 
 fn is_unknown_variable(name: &str, value: &str) -> bool {
-    name.starts_with(&env_name(""))
-        && !NON_SETTING_VARIABLES.contains(&name)
+    let Some(key) = name.strip_prefix(&env_name("")) else { return false };
+    !CLI_VARIABLES.contains(&key)
+        && !OTHER_VARIABLES.contains(&key)
         && SETTINGS.iter().all(|it| it.env != name)
         && !is_kubernetes_variable(name, value)
 }
@@ -96,7 +100,31 @@ pub(super) fn misspelled_setting(name: &str, value: &str) -> Option<&'static Set
     if value.is_empty() || !is_unknown_variable(name, value) {
         return None;
     }
-    spelling::closest(name.strip_prefix(&env_name(""))?)
+    let written = name.strip_prefix(&env_name(""))?;
+    spelling::closest(written).or_else(|| spelling::with_other_ending(written))
+}
+
+/// Returns the error message for the variable `name`, which was meant to be `intended`.
+pub(super) fn misspelling_message(name: &str, intended: &str) -> String {
+    if intended.strip_suffix("_FILE") == Some(name) {
+        // The value may be the secret itself, which an error about a missing file would print.
+        return format!("{name}: unknown variable; set {intended} to the path of a file instead");
+    }
+    format!("{name}: unknown variable; rename it to {intended}, or remove it")
+}
+
+/// Returns an error message if a variable of this process misspells one of the CLI's variables,
+/// unless both have the same value.
+pub fn misspelled_cli_variable() -> Option<String> {
+    process_variables().find_map(|(name, value)| {
+        if value.is_empty() || !is_unknown_variable(&name, &value) {
+            return None;
+        }
+        let written = name.strip_prefix(&env_name(""))?;
+        let intended = env_name(spelling::closest_of(written, &CLI_VARIABLES)?);
+        let is_copied = std::env::var(&intended).is_ok_and(|it| it == value);
+        (!is_copied).then(|| misspelling_message(&name, &intended))
+    })
 }
 
 /// Returns the unknown `QUORATE_` variables, each with the most similar setting's variable.

@@ -122,3 +122,34 @@ async fn profile_gets_default_operator_key_only_for_that_node() {
         assert_eq!(stdout.contains("operator key"), has_key, "{stdout}");
     }
 }
+
+#[tokio::test]
+async fn misspelled_variable_stops_command() {
+    let cluster = Cluster::start_standalone(&Options::default()).await;
+    let cli = Cli::new(&cluster);
+    let run = async |words: &[&str], name: &str, value: &str| {
+        let mut variables = cli.variables();
+        variables.push((name, value));
+        quorate_with(words, &variables, "").await
+    };
+    for (name, intended) in [
+        ("QUORATE_SERVR", "QUORATE_SERVER"),
+        ("QUORATE_PROFLE", "QUORATE_PROFILE"),
+        ("QUORATE_NAMESPCE", "QUORATE_NAMESPACE"),
+    ] {
+        let expected = format!("{name}: unknown variable; rename it to {intended},");
+        Cli::check(&run(&["config", "list"], name, "x").await, 2, &expected);
+    }
+    for (name, value) in [
+        ("QUORATE_SERVR", ""),
+        ("QUORATE_SERVERS", cli.server.as_str()),
+        ("QUORATE_SERVER_B", "x"),
+        ("QUORATE_TOKEN2", "x"),
+        ("QUORATE_TOKEN_TTL", "1h"),
+        ("QUORATE_SEED", "1"),
+        ("QUORATE_SERVICE_HOST", "127.0.0.1"),
+    ] {
+        run(&["config", "list"], name, value).await.expect_success();
+    }
+    run(&["health", "--server", &cli.server], "QUORATE_SERVR", "x").await.expect_success();
+}

@@ -197,7 +197,24 @@ enum RootCommand {
 /// and usage errors.
 pub(crate) fn run() -> ExitCode {
     let parsed = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    parsed.run(&variable).unwrap_or_else(|error| error.format(&mut command()).exit())
+    let result = check_variable_names(&parsed).and_then(|()| parsed.run(&variable));
+    result.unwrap_or_else(|error| error.format(&mut command()).exit())
+}
+
+/// Fails if a misspelled variable would leave a command with another server or namespace. `serve`
+/// checks its own variables, and a probe of a given node must depend only on that node.
+fn check_variable_names(parsed: &RootCommand) -> Result<(), clap::Error> {
+    let is_exempt = if let RootCommand::Health(health) = parsed {
+        health.connection.server.is_some()
+            || health.connection.node_data_dir.is_some()
+            || variable("QUORATE_DATA_DIR").is_some()
+    } else {
+        matches!(parsed, RootCommand::Serve(_) | RootCommand::Completion { .. })
+    };
+    match quorate::settings::schema::misspelled_cli_variable().filter(|_| !is_exempt) {
+        Some(message) => Err(clap::Error::raw(clap::error::ErrorKind::InvalidValue, message)),
+        None => Ok(()),
+    }
 }
 
 /// Reads an environment variable. Invalid UTF-8 is replaced, so that the value is rejected later rather

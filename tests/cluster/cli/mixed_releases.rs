@@ -63,6 +63,23 @@ async fn response_of_an_old_node_behind_a_load_balancer_is_recognized() {
 }
 
 #[tokio::test]
+async fn finish_upgrade_fails_if_an_old_node_has_nothing_to_do() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.client(0).clone();
+    let old = RecordingProxy::start(move |request, _| {
+        if request.starts_with("POST /quorate/v1/cluster/finish-upgrade") {
+            let body = json!({"done": "nothing to do: the cluster is at feature level 11"});
+            return ProxyAction::Respond { status: 200, headers: &[], body };
+        }
+        ProxyAction::Forward(node.clone())
+    })
+    .await;
+    let error = run(&old.url, "cluster finish-upgrade", "").await.expect_failure();
+    assert!(error.contains("the upgrade is not complete"), "{error}");
+    run(&url(cluster.client(0)), "cluster finish-upgrade", "").await.expect_success();
+}
+
+#[tokio::test]
 async fn plan_and_batch_read_fail_over_but_a_write_does_not() {
     let cluster = Cluster::start(1).await;
     let direct = url(cluster.client(0));

@@ -10,6 +10,7 @@ use anyhow::{Result, anyhow, bail};
 use quorate::api::native_types::cluster::{
     ChangeBody, ClusterCheck, ClusterStatus, HexId, Join, MemberBody, MembersChange, Snapshot,
 };
+use quorate_raft::membership::FEATURE_LEVEL;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -61,9 +62,7 @@ impl ApiCommand for OnlineClusterCommand {
                 return Ok(ctx.format_result(&response, text).into());
             }
             Self::Keep => server.post_json("/quorate/v1/cluster/keep", &()).await?,
-            Self::FinishUpgrade => {
-                server.post_json("/quorate/v1/cluster/finish-upgrade", &()).await?
-            }
+            Self::FinishUpgrade => finish_upgrade(server).await?,
             Self::Add { address, learner, wait } => {
                 add_member(server, address, *learner, wait.timeout).await?
             }
@@ -100,6 +99,24 @@ impl ApiCommand for OnlineClusterCommand {
         };
         Ok(ctx.format_result(&change, format!("{}\n", change.done)).into())
     }
+}
+
+/// Raises a held feature level. A node of the previous release sees nothing to do if it reaches no
+/// upgraded member, so the level in its response is compared with that of this release.
+async fn finish_upgrade(server: &ApiClient) -> Result<Received<ChangeBody>> {
+    let response: Received<ChangeBody> =
+        server.post_json("/quorate/v1/cluster/finish-upgrade", &()).await?;
+    let unchanged = response.done.strip_prefix("nothing to do: the cluster is at feature level ");
+    if let Some(level) = unchanged.and_then(|level| level.parse::<u32>().ok())
+        && level < FEATURE_LEVEL
+    {
+        bail!(
+            "the upgrade is not complete: the cluster is at feature level {level}, not \
+             {FEATURE_LEVEL}, and the node that responded runs an earlier release. Upgrade and \
+             start all members first"
+        );
+    }
+    Ok(response)
 }
 
 /// Shows the leader's status, which includes replication progress, or else that of the contacted

@@ -31,8 +31,12 @@ async fn delete_of_latest_version_needs_a_chosen_successor() {
         let error = delete("3").await.expect_failure();
         assert!(error.contains("would give clients version 2"), "{command}: {error}");
 
-        // Another version, the latest with one predecessor, and the only version.
-        for version in ["2", "3", "1"] {
+        delete("1").await.expect_success();
+        let error = delete("3").await.expect_failure();
+        assert!(error.contains("would give clients version 2"), "{command}: {error}");
+
+        // Another version, and then the only one.
+        for version in ["2", "3"] {
             delete(version).await.expect_success();
         }
     }

@@ -225,7 +225,7 @@ test("the diff marks breaking changes, in both languages", async () => {
   await close();
 });
 
-test("a version is made the latest, and is deleted only if a single older one takes its place", async () => {
+test("a version is made the latest, and the latest is not deleted while another remains", async () => {
   await releaseTwoVersions("pruned");
   const { page, close } = await world.enter(`${DETAIL}pruned&version=1.0&tab=versions`);
   await button(page.getByRole("row", { name: /^1\.0/ }), "Set as latest").click();
@@ -251,9 +251,9 @@ test("a version is made the latest, and is deleted only if a single older one ta
   await submit(deletion, "Delete version");
   await page.getByRole("row", { name: /^1\.0/ }).waitFor({ state: "detached" });
   await deleteRow(/^3\.0\s*Latest/);
-  await assertConfirmation(rollback, "Delete version", ["Version 2.0 becomes the latest."]);
-  await submit(rollback, "Delete version");
-  await page.getByRole("row", { name: /^2\.0\s*Latest/ }).waitFor();
+  await assertConfirmation(rollback, "Delete version", ["Clients would get version 2.0."]);
+  assert.ok(await button(rollback, "Delete version").isDisabled());
+  await submit(rollback, "Cancel");
   await page.goto(`${DETAIL}pruned&version=1.0`);
   await page.getByRole("link", { name: "Open the latest version" }).click();
   await selectAction(page, "pruned", "Delete all versions");

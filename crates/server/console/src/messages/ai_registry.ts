@@ -75,7 +75,6 @@ export const AI_REGISTRY = {
     "Clients that request this version will no longer find it. The other versions are kept.",
     "指定此版本的客户端将无法再获取它，其他版本不受影响。",
   ],
-  aiSuccessor: ["Version {version} becomes the latest.", "版本 {version} 将成为最新版本。"],
   aiNeedsSuccessor: [
     "Clients would get version {version}. Set another version as the latest first.",
     "客户端将切换到版本 {version}。请先将其他版本设为最新版本。",

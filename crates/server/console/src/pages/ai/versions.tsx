@@ -117,10 +117,9 @@ export function DeleteDialog({ item, version, listPage, remove, onDone, onClose 
   const { name, versions } = item;
   const [successor] = version === undefined ? [] : versions.filter((it) => it.version !== version);
   const isLatest = versions.some((it) => it.version === version && it.isLatest);
-  // The server promotes the version that was added last, which may be unreviewed unless it is the only other one and
-  // preceded the latest. The CLI has the same rule, because the Nacos route that both use must accept the deletion.
-  const isRollback = versions.length === 2 && versions[0]?.version === version;
-  const needsSuccessor = isLatest && successor !== undefined && !isRollback;
+  // The server promotes the version that was added last, which may be unreviewed or disabled. The CLI has the same
+  // rule, because the Nacos route that both use must accept the deletion.
+  const needsSuccessor = isLatest && successor !== undefined;
   const confirm = async (policy: PolicyPath) => {
     await remove(item, version, policy);
     if (successor === undefined) navigate(listHref(listPage));
@@ -141,9 +140,7 @@ export function DeleteDialog({ item, version, listPage, remove, onDone, onClose 
       onClose={onClose}
     >
       <p>{successor === undefined ? t("aiDeleteAllText", { name }) : t("aiDeleteVersionText")}</p>
-      {successor !== undefined && isLatest && (
-        <p>{t(needsSuccessor ? "aiNeedsSuccessor" : "aiSuccessor", { version: successor.version })}</p>
-      )}
+      {needsSuccessor && <p>{t("aiNeedsSuccessor", { version: successor.version })}</p>}
     </WriteDialog>
   );
 }

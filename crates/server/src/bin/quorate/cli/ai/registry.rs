@@ -149,15 +149,14 @@ pub(in crate::cli) async fn list_pages<T: DeserializeOwned>(
 }
 
 /// Checks the deletion of the latest version, after which the server promotes the one that was added
-/// last. That version may be unreviewed, unless it is the only other one and preceded the latest.
+/// last. That version may be unreviewed or disabled.
 /// `versions` are in the order in which they were added, and `command` promotes one.
 pub(in crate::cli) fn check_successor(
     latest: &str,
     versions: &[&str],
     command: &str,
 ) -> Result<()> {
-    let is_rollback = matches!(versions, [_, newer] if *newer == latest);
-    if !is_rollback && let Some(successor) = versions.iter().rfind(|it| **it != latest) {
+    if let Some(successor) = versions.iter().rfind(|it| **it != latest) {
         bail!(
             "version {latest} is the latest, so deleting it would give clients version \
              {successor}; first choose the new latest version with `{command}`"

@@ -119,9 +119,9 @@ pub(crate) fn map_entry(path: &str) -> String {
     Vec::from_iter(words(path)).join(".")
 }
 
-/// Returns a path without case and without anything that some framework takes for a separator.
+/// Like [`loose`], but in any alphabet, and with the `:` and `__` that .NET puts between levels.
 pub(super) fn without_separators(path: &str) -> String {
-    loose(path).replace(['.', ':'], "").to_lowercase()
+    loose(&path.replace("__", ".").replace(':', ".")).to_lowercase()
 }
 
 fn relaxed_name(segment: &str) -> Cow<'_, str> {

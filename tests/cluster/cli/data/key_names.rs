@@ -44,6 +44,9 @@ async fn set_refuses_key_that_differs_in_case_or_separators() {
         ("e.toml", "[db]\nmax_size = 5\n", "db.max-size", Some("db.max_size")),
         ("f.json", json, "Logging.LogLevel.System", None),
         ("g.json", r#"{"a": 1, "A": 1}"#, "a", None),
+        ("h.json", json, "db.MAX_SIZE", Some("db.max-size")),
+        ("i.json", r#"{"m": {"1.10": 1}}"#, r#"m."11.0""#, None),
+        ("j.json", r#"{"ab": {"c": 1}}"#, "a.bc", None),
     ] {
         cli.publish(name, content).await;
         let set = format!("config set {name} {key}=7");

@@ -58,8 +58,14 @@ pub struct KeyEdit {
     pub key: String,
     /// Whether that is another spelling than the given one.
     pub is_respelled: bool,
-    /// An existing key from which an added one differs only in case or separators.
-    pub lookalike: Option<String>,
+}
+
+/// An added key that differs from an existing one only in case or separators.
+#[derive(Debug, PartialEq, Eq)]
+pub struct LookalikeKey {
+    pub added: String,
+    /// The key that resembles the added one or a new parent of it.
+    pub existing: String,
 }
 
 /// A scalar, and the key whose value has it.
@@ -191,12 +197,10 @@ pub fn set(
 ) -> Result<KeyEdit, LookupError> {
     let (target, mut name) = parse(format, text, name)?;
     let profile = document_profile(&target, &name.key)?;
-    let mut lookalike = None;
     let text = if let Some(old) = find_scalar(&target, &name, &profile)? {
         replace(&target, &old, value)?
     } else {
         let (key, levels) = new_key(format, &ProfileKey { profile: profile.clone(), ..name.key })?;
-        lookalike = find_lookalike(&target, &key.path);
         name = KeyMatcher::new(MatchMode::Exact(format), key.clone());
         write_key(&target, key, levels, &literal(format, value, ""))?
     };
@@ -205,7 +209,7 @@ pub fn set(
     let own = Vec::from_iter(scalars(&result).filter(|it| it.key.profile == profile));
     let key = named(&own, &name).map_or_else(|| name.key.clone(), NamedScalar::name);
     let is_respelled = segments(format, &key.path).ne(segments(format, &name.key.path));
-    Ok(KeyEdit { text, key: key.to_string(), is_respelled, lookalike })
+    Ok(KeyEdit { text, key: key.to_string(), is_respelled })
 }
 
 /// Returns the condition of the documents that a write to `key` changes.
@@ -223,15 +227,35 @@ fn document_profile(target: &KeyedText, key: &ProfileKey) -> Result<String, Look
     }
 }
 
-/// Returns a JSON or TOML key that .NET or Spring may confuse with a new key or its new parents.
-fn find_lookalike(target: &KeyedText, path: &str) -> Option<String> {
-    let keys = target.values.iter().filter(|_| !target.format.has_spring_keys());
-    let existing: BTreeSet<_> =
-        keys.flat_map(|(key, it)| it.levels.iter().map(|it| slice(&key.path, ..it.end))).collect();
-    let by_letters: BTreeMap<_, _> =
-        existing.iter().map(|it| (without_separators(it), *it)).collect();
-    let mut new = prefixes(path).take_while(|it| !existing.contains(it));
-    new.find_map(|it| by_letters.get(&without_separators(it))).map(|it| (*it).to_owned())
+/// Returns the JSON or TOML keys that an edit adds, and that .NET or Spring may confuse with a key
+/// that it keeps. Content without keys has none.
+pub fn added_lookalikes(format: DocumentFormat, before: &str, after: &str) -> Vec<LookalikeKey> {
+    if format.has_spring_keys() {
+        return Vec::new();
+    }
+    let [Ok(before), Ok(after)] = [before, after].map(|it| KeyedText::parse(format, it)) else {
+        return Vec::new();
+    };
+    let old = level_paths(&before);
+    let mut kept = BTreeMap::new();
+    for path in level_paths(&after).into_iter().filter(|it| old.contains(it)) {
+        kept.insert(without_separators(path), path);
+    }
+    let mut found = Vec::new();
+    for (key, value) in &after.values {
+        let paths = value.levels.iter().rev().map(|level| slice(&key.path, ..level.end));
+        let mut new = paths.take_while(|it| !old.contains(it));
+        if let Some(existing) = new.find_map(|it| kept.get(&without_separators(it))) {
+            found.push(LookalikeKey { added: key.to_string(), existing: (*existing).to_owned() });
+        }
+    }
+    found
+}
+
+/// Returns the paths of all keys and of their parents.
+fn level_paths(text: &KeyedText) -> BTreeSet<&str> {
+    let keys = text.values.iter();
+    keys.flat_map(|(key, it)| it.levels.iter().map(|it| slice(&key.path, ..it.end))).collect()
 }
 
 /// Returns the text with another value for a scalar.

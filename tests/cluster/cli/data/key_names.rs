@@ -65,6 +65,30 @@ async fn set_refuses_key_that_differs_in_case_or_separators() {
 }
 
 #[tokio::test]
+async fn promote_refuses_key_that_differs_in_case_or_separators() {
+    let cluster = Cluster::start(1).await;
+    let cli = Cli::new(&cluster);
+    let cause = r#"differs from the existing "maxSize" only in"#;
+    for (kind, source, target) in [
+        ("json", r#"{"max_size": 2, "other": 3}"#, r#"{"maxSize": 1}"#),
+        ("toml", "max_size = 2\nother = 3\n", "maxSize = 1\n"),
+    ] {
+        cli.publish(&format!("from.{kind}"), source).await;
+        cli.publish(&format!("to.{kind}"), target).await;
+        let promote = format!("config promote from.{kind} to.{kind} --yes");
+        for selection in ["--key max_size", "--all", "--all --output-file -"] {
+            cli.fails(&format!("{promote} {selection}"), cause).await;
+        }
+        assert_eq!(cli.ok(&format!("config get to.{kind}")).await, target);
+
+        cli.ok(&format!("{promote} --key other")).await;
+        // A promotion that removes the old spelling renames the key.
+        cli.ok(&format!("{promote} --key max_size --key maxSize --dry-run")).await;
+        Cli::check(&cli.run(&format!("{promote} --key max_size --force"), "").await, 0, cause);
+    }
+}
+
+#[tokio::test]
 async fn set_names_key_as_file_spells_it() {
     let cluster = Cluster::start(1).await;
     let cli = Cli::new(&cluster);
@@ -215,7 +239,11 @@ async fn spellings_of_one_map_entry_are_read_and_protected() {
         cli.publish(&format!("from.{kind}"), source).await;
         cli.publish(&format!("to.{kind}"), target).await;
         let promote = format!("config promote from.{kind} to.{kind} --yes");
-        Cli::check(&cli.run(&format!("{promote} --all --dry-run"), "").await, 0, "may override");
+        Cli::check(
+            &cli.run(&format!("{promote} --all --dry-run --force"), "").await,
+            0,
+            "may override",
+        );
         cli.ok(&format!("{promote} --key {key}")).await;
         let result = cli.ok(&format!("config get to.{kind}")).await;
         assert!(!result.contains("new") && result.contains(expected), "{result}");

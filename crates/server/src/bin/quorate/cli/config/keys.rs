@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate::document::format::DocumentFormat;
-use quorate::document::lookup::{self, KeyEdit};
+use quorate::document::lookup::{self, KeyEdit, LookalikeKey};
 use quorate::domain::config::masking::CIPHER_PREFIX;
 use quorate_core::content::ContentType;
 use serde_json::{Value, json};
@@ -97,20 +97,13 @@ pub(super) fn set(
         let (key, value) = split_assignment(assignment).with_context(|| {
             format!("assignment {number} is not PATH=VALUE; quote a value that has spaces")
         })?;
-        let KeyEdit { text: content, key: written, is_respelled, lookalike } =
+        let KeyEdit { text: content, key: written, is_respelled } =
             lookup::set(format, &edited.content, key, value)
                 .with_context(|| format!("cannot set key {key:?} of {name}"))?;
         edited
             .notes
             .extend(is_respelled.then(|| format!("note: {name} spells {key:?} as {written:?}")));
-        edited.mistakes.extend(lookalike.map(|existing| CommandMistake {
-            name: name.clone(),
-            cause: format!(
-                "{name}: the new key {written:?} differs from the existing {existing:?} only in \
-                 case or separators, so an application may ignore one of them or reject the file"
-            ),
-            advice: "Use the existing spelling, or pass --force".to_owned(),
-        }));
+        edited.mistakes.extend(misspellings(name, config, &edited.content, &content));
         if content != edited.content {
             let get = |name| lookup::get(format, &edited.content, name);
             let had_value = get(key).or_else(|_| get(&written)).is_ok_and(|it| it.is_string());
@@ -120,4 +113,23 @@ pub(super) fn set(
         }
     }
     Ok(edited)
+}
+
+/// Returns a mistake for each key that an edit of `config` adds beside another spelling of it.
+pub(super) fn misspellings(
+    name: &ResourceName,
+    config: &CurrentConfig,
+    before: &str,
+    after: &str,
+) -> Vec<CommandMistake> {
+    let Ok(format) = format_of(name, config) else { return Vec::new() };
+    let mistake = |LookalikeKey { added, existing }: LookalikeKey| CommandMistake {
+        name: name.clone(),
+        cause: format!(
+            "{name}: the new key {added:?} differs from the existing {existing:?} only in case or \
+             separators, so an application may ignore one of them or reject the file"
+        ),
+        advice: "Use the existing spelling, or pass --force".to_owned(),
+    };
+    lookup::added_lookalikes(format, before, after).into_iter().map(mistake).collect()
 }

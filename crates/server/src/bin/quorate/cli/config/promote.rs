@@ -19,7 +19,7 @@ use serde_json::json;
 use self::args::{CopyConfigArgs, PromoteKeysArgs, SourceTargetArgs};
 use super::diff::masked_diff::StoredSide;
 use super::diff::namespaces;
-use super::{publishing, secret_files};
+use super::{keys, publishing, secret_files};
 use crate::cli::applications::clients::config_not_found;
 use crate::cli::context::{CommandContext, namespace_check};
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
@@ -152,7 +152,10 @@ pub(super) async fn promote(ctx: &CommandContext, args: &PromoteKeysArgs) -> Res
         }
     }
     plan.warnings.iter().for_each(|it| print_error(&format!("warning: {it}")));
-    let mistakes = unmasked_secrets(to, selected);
+    let mut mistakes = unmasked_secrets(to, selected);
+    if let Some((before, after)) = target.content().zip(plan.content.as_deref()) {
+        mistakes.extend(keys::misspellings(to, target, before, after));
+    }
     if let Some(file) = &args.output_file {
         // The command that publishes the file does not know the rules of the source.
         findings::check_own(&mistakes, args.common.force)?;

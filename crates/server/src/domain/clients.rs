@@ -17,5 +17,5 @@ pub(crate) mod model;
 pub(crate) mod runs;
 pub(crate) mod sdk;
 pub(crate) mod signature;
-pub(crate) mod spelling;
+pub mod spelling;
 pub mod usage;

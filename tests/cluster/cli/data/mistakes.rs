@@ -122,11 +122,25 @@ async fn misspelled_namespace_is_a_mistake_but_similar_one_is_not() {
     cli.fails("config publish -f ~/a.yaml -n prdo", r#"misspelling: use the ID "prod""#).await;
     cli.fails("config publish -f ~/a.yaml -n shop_eu", r#"use the ID "shop-eu""#).await;
     cli.fails("apply -f ~/tree", r#"use the ID "staging""#).await;
+    for (typo, id) in [("stagin", "staging"), ("prd", "prod"), ("prodd", "prod"), ("pro", "prod")] {
+        for command in ["config publish -f ~/a.yaml", "service create orders"] {
+            cli.fails(&format!("{command} -n {typo}"), &format!("use the ID {id:?}")).await;
+        }
+    }
     assert!(cli.json("config list").await.as_array().unwrap().is_empty());
 
     for id in ["test", "test3", "pre", "demob", "shop-us", "prdo --force"] {
         cli.ok(&format!("config publish -f ~/a.yaml -n {id}")).await;
     }
+    for id in ["prod2", "prod-eu", "dev", "dev1", "ops", "qa", "qb", "stagin --force"] {
+        cli.ok(&format!("config publish -f ~/a.yaml -n {id}")).await;
+    }
+    for command in ["config publish -f ~/a.yaml", "service create orders"] {
+        cli.fails(&format!("{command} -n stagign"), r#"use the ID "staging""#).await;
+    }
+    cli.ok("config publish -f ~/a.yaml -n staging").await;
+    let error = cli.run("config get a.yaml -n stagng", "").await.expect_failure();
+    assert!(!error.contains("display name"), "{error}");
     // A namespace that has configurations or has been created is meant as it is.
     cli.ok("config publish b.yaml ~/a.yaml -n prdo").await;
     cli.ok("namespace create stagging").await;

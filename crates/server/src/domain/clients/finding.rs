@@ -218,7 +218,7 @@ impl ClientFinding {
                 )
             }
             Self::WrongNamespace { id, .. } => {
-                format!("Set the application's namespace to the ID {id}, not a display name.")
+                format!("Set the application's namespace to the ID {id}.")
             }
             Self::Missing { suggestion: Some(suggestion), .. } => {
                 format!("If the application needs {}, correct its settings.", suggestion.item)

@@ -131,10 +131,7 @@ impl ItemSuggestion {
         let ItemName { namespace, group, .. } = &self.item;
         match self.difference {
             NameDifference::NamespaceId => {
-                format!(
-                    "did you mean {}? Use the namespace ID {namespace}, not a display name",
-                    self.item
-                )
+                format!("did you mean {}? Use the namespace ID {namespace}", self.item)
             }
             NameDifference::Extension | NameDifference::Spelling | NameDifference::Similar => {
                 format!("did you mean {}?", self.item.name)

@@ -7,6 +7,8 @@ const EXTENSIONS: [&str; 9] =
 const SEPARATORS: [char; 3] = ['-', '_', '.'];
 /// Length from which two words that differ in one inner letter are unlikely to be different words.
 const LONG_WORD: usize = 5;
+/// Length below which a word with one more letter is likely to be another word, as `us` and `usw`.
+const SHORT_WORD: usize = 3;
 
 /// Returns a name without its extension, if that is the name of a format.
 pub(crate) fn stem(name: &str) -> &str {
@@ -42,6 +44,39 @@ pub(crate) fn difference(requested: &str, existing: &str) -> Option<NameDifferen
 pub(crate) fn means(requested: &str, id: &str, display_name: &str) -> bool {
     display_name.eq_ignore_ascii_case(requested)
         || difference(requested, id) == Some(NameDifference::Spelling)
+}
+
+/// Returns whether a write to the unused namespace `given` was probably meant for the namespace `id`.
+pub fn is_misspelled_id(given: &str, id: &str) -> bool {
+    // `testb` beside `test` is a sibling more often than a typo.
+    let is_sibling = given.starts_with(id) || id.starts_with(given);
+    !is_sibling && difference(given, id) == Some(NameDifference::Spelling)
+        || extra_letter(id, given).is_some()
+        || extra_letter(given, id) == Some(ExtraLetter::InnerOrDoubled)
+}
+
+/// The position of the one letter that a word has in addition.
+#[derive(PartialEq, Eq)]
+enum ExtraLetter {
+    InnerOrDoubled,
+    FirstOrLast,
+}
+
+/// Recognizes that `long` is `short` with one more letter in a word that is not too short.
+fn extra_letter(long: &str, short: &str) -> Option<ExtraLetter> {
+    let start = long.bytes().zip(short.bytes()).take_while(|(a, b)| a == b).count();
+    let (head, tail) = long.as_bytes().split_at_checked(start)?;
+    let (letter, rest) = tail.split_first()?;
+    let before = head.iter().rev().take_while(|it| it.is_ascii_alphabetic()).count();
+    let after = rest.iter().take_while(|it| it.is_ascii_alphabetic()).count();
+    let is_extra = letter.is_ascii_alphabetic() && short.as_bytes().get(start..) == Some(rest);
+    if !is_extra || before + after < SHORT_WORD {
+        None
+    } else if before > 0 && after > 0 || head.last() == Some(letter) {
+        Some(ExtraLetter::InnerOrDoubled)
+    } else {
+        Some(ExtraLetter::FirstOrLast)
+    }
 }
 
 /// Recognizes one missing, extra or wrong letter, or two swapped ones.

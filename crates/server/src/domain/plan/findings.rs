@@ -147,17 +147,19 @@ impl<'a> Inspector<'a> {
             return None;
         }
         let lowercase = given.to_lowercase();
+        let state = self.state;
         let names = self.names();
         let named = names.iter().filter(|(_, name)| name.to_lowercase() == lowercase);
         let named: Vec<_> = named.map(|(id, _)| format!("{id:?}")).collect();
         let advice = match names.keys().find(|id| id.to_lowercase() == lowercase) {
             Some(id) => format!("IDs are case-sensitive: use the ID {id:?}"),
             None if named.is_empty() => {
-                // `testb` beside `test` is a sibling more often than a typo.
-                let is_sibling = |id: &str| given.starts_with(id) || id.starts_with(given);
-                let (id, _) = names
-                    .iter()
-                    .find(|(id, name)| spelling::means(given, id, name) && !is_sibling(id))?;
+                // A namespace that was never created may itself be an earlier typo.
+                let is_uncreated = |id: &str| {
+                    NamespaceId::parse(id).is_ok_and(|id| state.namespace(&id).is_none())
+                };
+                let similar = names.keys().filter(|id| spelling::is_misspelled_id(given, id));
+                let id = similar.min_by_key(|id| is_uncreated(id))?;
                 format!("It looks like a misspelling: use the ID {id:?}")
             }
             None => format!("{given:?} is a display name: use the ID {}", named.join(" or ")),

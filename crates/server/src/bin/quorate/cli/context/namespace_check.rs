@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use quorate::api::params;
 use quorate::codec::form::encoded;
 use quorate::codec::shell;
+use quorate::domain::clients::spelling::is_misspelled_id;
 use serde_json::Value;
 
 use super::CommandContext;
@@ -58,8 +59,8 @@ pub(in crate::cli) async fn reject_unknown(ctx: &CommandContext) -> Result<()> {
     Ok(())
 }
 
-/// Fails before the first write to an ID that is another namespace's display name, or differs from
-/// another ID only in case. For a configuration, the server's plan has this check.
+/// Fails before the first write to an ID that is another namespace's display name or misspelled ID.
+/// For a configuration, the server's plan has this check.
 pub(in crate::cli) async fn reject_near_miss(ctx: &CommandContext, id: &str) -> Result<()> {
     if is_uncreated(ctx, id).await
         && let Some(advice) = suggestion(ctx, id).await
@@ -110,7 +111,7 @@ fn describe(id: &str, advice: Option<String>) -> String {
     format!("namespace {id:?} {problem}. {advice}")
 }
 
-/// Names the ID that the user probably meant, if `id` is a display name or differs only in case.
+/// Names the ID that the user probably meant, if `id` is a display name or a misspelled ID.
 pub(in crate::cli) async fn suggestion(ctx: &CommandContext, id: &str) -> Option<String> {
     let all: DataEnvelope<Vec<NamespaceRow>> =
         ctx.server.get_json("/v3/console/core/namespace/list").await.ok()?;
@@ -120,7 +121,21 @@ pub(in crate::cli) async fn suggestion(ctx: &CommandContext, id: &str) -> Option
     match all.data.iter().find(|it| it.id.to_lowercase() == lowercase_id) {
         _ if all.data.iter().any(|it| it.id == id) => None,
         Some(namespace) => Some(format!("IDs are case-sensitive: use the ID {:?}.", namespace.id)),
-        None if named.is_empty() => None,
+        None if named.is_empty() => correction(ctx, id, &all.data).await,
         None => Some(format!("{id:?} is a display name: use the ID {}.", named.join(" or "))),
     }
+}
+
+/// Names the ID that `id` misspells. A namespace that was never created may itself be a typo, so it
+/// is the last choice.
+async fn correction(ctx: &CommandContext, id: &str, all: &[NamespaceRow]) -> Option<String> {
+    let similar: Vec<_> = all.iter().filter(|it| is_misspelled_id(id, &it.id)).collect();
+    let mut meant = *similar.first()?;
+    for namespace in similar {
+        if !is_uncreated(ctx, &namespace.id).await {
+            meant = namespace;
+            break;
+        }
+    }
+    Some(format!("It looks like a misspelling: use the ID {:?}.", meant.id))
 }

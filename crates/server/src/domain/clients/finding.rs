@@ -101,9 +101,7 @@ impl WriteRejection {
 
     const fn remedy(self) -> &'static str {
         match self {
-            Self::Policy => {
-                "Exempt the configuration in the policy (for Dubbo, with exemptDubbo), or wait until the freeze ends"
-            }
+            Self::Policy => "Exempt the configuration in the policy (for Dubbo, with exemptDubbo)",
             Self::Rollout => "Wait until the rollout ends, or abort it",
             Self::Validation => "Correct the application's content or the rule",
             Self::Quota => "Raise the quota, or delete configurations",

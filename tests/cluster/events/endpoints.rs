@@ -27,7 +27,7 @@ async fn endpoint_sends_hidden_headers_and_keeps_token_behind_masked_url() {
     set("token=***", " --keep-headers").await.expect_success();
     for (query, flags, expected) in [
         ("token=***&a=1", " --force", "hidden token"),
-        ("token=other", " --keep-headers", "keepHeaders"),
+        ("token=other", " --keep-headers", "cannot use --keep-headers, because the URL"),
         ("token=***", " --header Host:a --force", "reserved"),
         ("token=***", " --header private-key", "Name: value"),
     ] {
@@ -66,6 +66,9 @@ async fn endpoint_set_removes_stored_headers_only_with_force() {
     ] {
         assert_contains(&set(flags).await.expect_failure(), &[lost, advice, "--force"]);
     }
+    let moved = format!("endpoint set hook {}/v2 --namespaces *", receiver.url());
+    let output = operator.run(&format!("{moved} --keep-authorization --force"), "").await;
+    assert_contains(&output.expect_failure(), &["cannot use --keep-authorization, because"]);
     for flags in [
         " --keep-authorization --keep-headers",
         " --authorization-file - --header x-a:2 --header X-B:2",

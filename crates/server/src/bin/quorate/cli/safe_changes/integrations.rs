@@ -6,7 +6,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use hyper::Method;
 use quorate::api::native_types::integrations::{EndpointList, WebhookList};
 use quorate::codec::shell;
@@ -118,6 +118,18 @@ async fn check_headers_kept(
     Ok(())
 }
 
+/// Names the flag if the server rejects its field. Only the server can compare a masked URL.
+fn explain_changed_url(name: &str, error: anyhow::Error) -> anyhow::Error {
+    let text = error.to_string();
+    let flags = [("keepAuthorization", "--keep-authorization"), ("keepHeaders", "--keep-headers")];
+    let rejected = flags.into_iter().find(|(field, _)| text.contains(&format!("invalid {field}:")));
+    let Some((_, flag)) = rejected else { return error };
+    anyhow!(
+        "cannot use {flag}, because the URL of endpoint {name} would change: supply the headers \
+         again, or pass --force to remove them"
+    )
+}
+
 impl ApiCommand for EndpointCommand {
     type Output = String;
 
@@ -151,7 +163,8 @@ impl ApiCommand for EndpointCommand {
                 if !force {
                     check_headers_kept(ctx, &name, &request).await?;
                 }
-                let result: Value = put(ctx, &format!("{ENDPOINTS}/{name}"), &request).await?;
+                let result = put::<Value>(ctx, &format!("{ENDPOINTS}/{name}"), &request).await;
+                let result = result.map_err(|error| explain_changed_url(&name, error))?;
                 Ok(format_escaped(ctx, &result, &format!("saved endpoint {name}\n")))
             }
             Self::Delete(NameArg { name }) => delete(ctx, ENDPOINTS, "endpoint", &name).await,

@@ -12,6 +12,9 @@ use quorate_core::key::{GroupKey, KeyPart, NamespaceId, is_key_character};
 use quorate_core::model::gray::GrayRule;
 use quorate_core::model::gray::TAG_PREFIX;
 
+/// The header with which the CLI declares that a dry run is the first step of a real write.
+pub const PRECHECK_HEADER: &str = "quorate-precheck";
+
 /// The reason a parameter is invalid, with the text that Nacos uses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParamError {

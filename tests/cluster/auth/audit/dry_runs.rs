@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::auth::fixture::{AuthCluster, admin_ok, config_path};
+use crate::harness::quorate_with;
 
 #[tokio::test]
 async fn only_dry_runs_are_marked_when_they_fail_or_are_denied() {
@@ -100,4 +101,53 @@ async fn dry_runs_of_user_without_write_permission_are_marked() {
         "dev:v2:config/real",
     ];
     assert_eq!(records, expected);
+}
+
+#[tokio::test]
+async fn denied_command_is_marked_only_with_dry_run_flag() {
+    let auth = AuthCluster::start(1).await;
+    let server = format!("http://{}", auth.cluster.client(0).address());
+    // The denial follows the plan, and the command's read, with and without any write permission.
+    for (user, resource, actions) in
+        [("viewer", "prod:*:*", "r"), ("outsider", "dev:*:*", "rw"), ("neighbor", "dev:*:*", "r")]
+    {
+        let token = auth.add_user(user, resource, actions).await;
+        let variables = [("QUORATE_SERVER", server.as_str()), ("QUORATE_TOKEN", token.as_str())];
+        quorate_with(&["config", "publish", "prod/g/real"], &variables, "1").await.expect_failure();
+        quorate_with(&["config", "publish", "prod/g/dry", "--dry-run"], &variables, "1").await;
+
+        let text = admin_ok(&auth.cluster, &["audit", "--json", "--user", user]).await;
+        let found: Value = serde_json::from_str(&text).unwrap();
+        let records = found["records"].as_array().unwrap();
+        let writes: Vec<_> = records.iter().filter(|it| it["action"] == "write").collect();
+        assert!(!writes.is_empty(), "{text}");
+        for record in writes {
+            let is_dry_run = record["resource"] == "prod:g:config/dry";
+            assert_eq!(record["details"] == "dryRun=true", is_dry_run, "{text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn precheck_header_hides_only_a_dry_run_that_passes() {
+    let auth = AuthCluster::start(1).await;
+    auth.cluster.wait_for_feature_level().await;
+    let headers = [
+        ("accessToken", auth.token("dev")),
+        ("Content-Type", "application/json"),
+        ("Quorate-Precheck", "true"),
+    ];
+    let change = json!({"namespace": "dev", "group": "orders", "dataId": "a", "content": "1"});
+    for (is_dry_run, status) in [(true, 200), (false, 201)] {
+        let body = json!({"changes": [{"publish": change}], "dryRun": is_dry_run}).to_string();
+        let client = auth.cluster.client(0);
+        let sent = client.send_bytes("POST", "/quorate/v1/rollouts", &headers, body.into());
+        assert_eq!(sent.await.unwrap().status, status);
+    }
+    let text = admin_ok(&auth.cluster, &["audit", "--json", "--user", "dev"]).await;
+    let found: Value = serde_json::from_str(&text).unwrap();
+    let records = found["records"].as_array().unwrap();
+    let created: Vec<_> = records.iter().filter(|it| it["action"] == "rollout create").collect();
+    assert_eq!(created.len(), 1, "{text}");
+    assert!(created[0]["resource"].as_str().unwrap().starts_with("rollout 1"), "{text}");
 }

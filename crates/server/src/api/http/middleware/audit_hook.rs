@@ -113,6 +113,9 @@ impl AuditGuard {
         let is_done = response.status().as_u16() < 400 && !FailedMarker::is_marked(response);
         pending.event.outcome = if is_done { Outcome::Done } else { Outcome::Failed };
         pending.subject = std::mem::take(&mut pending.subject).merge_from(response);
+        if pending.subject.is_discarded {
+            self.pending = None;
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use super::response_future::ResponseFuture;
 use super::{denied_dry_run, dispatch, requested_keys};
 use crate::api::client_connections;
 use crate::api::http::request::sender::Client;
-use crate::api::http::request::{body, client_address, credentials};
+use crate::api::http::request::{body, client_address, credentials, precheck};
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{
     EarlyResponse, Response, STARTING, connection_rejected, denial, set_retry_after, unavailable,
@@ -322,7 +322,8 @@ where
     let bytes = buffered.map(|it| it.bytes.clone()).unwrap_or_default();
     let keys = requested_keys::find(&parts, &bytes);
     let is_dry_run = denied_dry_run::is_requested(route_spec, &parts, &bytes);
-    let caller = if is_dry_run { caller.for_dry_run() } else { caller };
+    let caller =
+        if is_dry_run { precheck::dry_run_caller(&caller, &parts.headers) } else { caller };
     let denied = caller.deny_all_keys(route_spec.required_access, &keys);
     let is_basic = ignores_basic(&parts.headers, route_spec.required_access);
     dispatch::finish(&app, route_spec, denial_response(&app, denied, is_basic, parts.uri.path()))

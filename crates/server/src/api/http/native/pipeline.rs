@@ -29,6 +29,7 @@ use self::options::{BodyMode, RevisionHeader, RouteOptions};
 use self::reply::NativeResult;
 use self::request::NativeRequest;
 use crate::api::http::request::body::{self, BufferedBody};
+use crate::api::http::request::precheck;
 use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::stale_header::mark_if_stale;
 use crate::api::http::response::{Response, set_default_revision};
@@ -113,7 +114,10 @@ impl NativeRoute {
         if self.options.audits_body {
             return Ok(AuditSubject::from_body(&request.client, request.body()));
         }
-        if self.options.has_dry_run && dry_run::is_requested(request).await? {
+        if self.options.has_dry_run
+            && !precheck::is_declared(&request.parts.headers)
+            && dry_run::is_requested(request).await?
+        {
             request.client.caller = request.caller().for_dry_run();
             return Ok(Some(AuditSubject::dry_run()));
         }

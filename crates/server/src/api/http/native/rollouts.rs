@@ -19,7 +19,7 @@ use crate::api::http::native::pipeline::reply::{
 };
 use crate::api::http::native::pipeline::request::NativeRequest;
 use crate::api::http::native::pipeline::write_query::WriteQuery;
-use crate::api::http::request::body;
+use crate::api::http::request::{body, precheck};
 use crate::api::http::response::audit_subject::AuditSubject;
 use crate::api::http::response::error_code::{ApiErrorCode, WithErrorCode};
 use crate::api::http::response::{EarlyResponse, set_revision};
@@ -29,6 +29,7 @@ use crate::codec::form::{Form, FormParams};
 use crate::domain::config::masking::RevealAuditor;
 use crate::domain::config::masking::write_check::authorize_comparisons;
 use crate::domain::operation::page_timer::PageTimer;
+use crate::domain::operation::propose::WriteMode;
 use crate::domain::rollout::actions::{ActionContext, RolloutAction, take_action};
 use crate::domain::rollout::create::{self, Created};
 use crate::domain::rollout::error::RolloutError;
@@ -153,7 +154,11 @@ pub(crate) async fn create(mut request: NativeRequest) -> NativeResult<Json<Roll
         let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
         written(&request, status, rollout.id, warnings).await?
     };
-    Ok(response.audited(Some(AuditSubject::from_json(&subject))))
+    Ok(response.audited(audit_subject(
+        &request,
+        is_dry_run,
+        Some(AuditSubject::from_json(&subject)),
+    )))
 }
 
 pub(crate) async fn abort(request: NativeRequest) -> NativeResult<Json<RolloutView>> {
@@ -197,9 +202,24 @@ async fn act(request: &NativeRequest, action: RolloutAction) -> NativeResult<Jso
     } else {
         Vec::new()
     };
+    let is_dry_run = mode == WriteMode::DryRun;
     take_action(&app.node, &app.rollouts, &action, mode, app.deadline()).await?;
     let response = written(request, StatusCode::OK, id, warnings).await?;
-    Ok(response.audited(AuditSubject::from_body(&request.client, request.body())))
+    let subject = AuditSubject::from_body(&request.client, request.body());
+    Ok(response.audited(audit_subject(request, is_dry_run, subject)))
+}
+
+/// Returns the description of a request that has succeeded.
+fn audit_subject(
+    request: &NativeRequest,
+    is_dry_run: bool,
+    subject: Option<AuditSubject>,
+) -> Option<AuditSubject> {
+    if is_dry_run && precheck::is_declared(&request.parts.headers) {
+        Some(AuditSubject::discarded())
+    } else {
+        subject
+    }
 }
 
 /// Returns the response to a query, with the revision of the state that it read.

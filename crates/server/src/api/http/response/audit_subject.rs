@@ -92,6 +92,8 @@ pub(crate) struct AuditSubject {
     /// The resource, if the handler has resolved it. Otherwise the fields name it.
     resource: Option<String>,
     fields: Vec<(String, String)>,
+    /// Whether the request gets no record.
+    pub(crate) is_discarded: bool,
 }
 
 impl AuditSubject {
@@ -135,7 +137,12 @@ impl AuditSubject {
     }
 
     pub(crate) fn dry_run() -> Self {
-        Self { resource: None, fields: vec![("dryRun".to_owned(), "true".to_owned())] }
+        Self { fields: vec![("dryRun".to_owned(), "true".to_owned())], ..Self::default() }
+    }
+
+    /// Describes a precheck that has passed.
+    pub(crate) fn discarded() -> Self {
+        Self { is_discarded: true, ..Self::default() }
     }
 
     pub(crate) fn with_resource(self, resource: &impl Resource) -> Self {
@@ -145,7 +152,7 @@ impl AuditSubject {
     /// Describes a request by the configs that it has selected.
     pub(crate) fn from_configs(keys: &[&GroupKey]) -> Self {
         let resource = (!keys.is_empty()).then(|| list_configs(keys));
-        let mut subject = Self { resource, fields: Vec::new() };
+        let mut subject = Self { resource, ..Self::default() };
         subject.add("configurations", &keys.len().to_string());
         // The resource has room only for the first configs.
         let mut namespaces: Vec<_> = keys.iter().map(|key| key.namespace()).collect();
@@ -214,10 +221,11 @@ impl AuditSubject {
 
     /// Moves the response's description into this one, and replaces the fields that both have.
     pub(crate) fn merge_from(mut self, response: &mut Response) -> Self {
-        let Self { resource, fields } = response.extensions_mut().remove().unwrap_or_default();
+        let Self { resource, fields, is_discarded } =
+            response.extensions_mut().remove().unwrap_or_default();
         self.fields.retain(|(name, _)| fields.iter().all(|(other, _)| other != name));
         self.fields.extend(fields);
-        Self { resource: resource.or(self.resource), fields: self.fields }
+        Self { resource: resource.or(self.resource), fields: self.fields, is_discarded }
     }
 
     /// Returns the resource, and the remaining fields as `name=value` pairs.

@@ -45,7 +45,7 @@ use super::safe_changes::rollout::args::RolloutFlags;
 use super::safe_changes::submit::plan::AtomicPlan;
 use super::safe_changes::submit::report::{DryRunText, Submitted, UndoOutput};
 use super::safe_changes::submit::{Submission, submit};
-use crate::client::change_request::{ConfigChange, MAX_CHANGES};
+use crate::client::change_request::{ConfigChange, MAX_CHANGES, RequestPurpose};
 use crate::client::current_config::CurrentConfig;
 use crate::client::resource_name::ResourceName;
 use crate::client::response::{DataEnvelope, Received, ServerError, error_status};
@@ -84,7 +84,11 @@ impl CommandContext {
 
     /// Reads a configuration that the command is about to change. If the user may neither read nor
     /// write it, the error names the write permission, because that is what the user attempted.
-    pub(super) async fn fetch_for_write(&self, name: &ResourceName) -> Result<CurrentConfig> {
+    pub(super) async fn fetch_for_write(
+        &self,
+        name: &ResourceName,
+        is_dry_run: bool,
+    ) -> Result<CurrentConfig> {
         let error = match self.fetch_latest(name).await {
             Err(error)
                 if ServerError::of(&error).is_some_and(|it| it.code == "permission_denied") =>
@@ -93,7 +97,8 @@ impl CommandContext {
             }
             result => return result,
         };
-        if let Err(denial) = self.server.check_write_permission(name).await
+        let purpose = RequestPurpose::of_dry_run(is_dry_run);
+        if let Err(denial) = self.server.check_write_permission(name, purpose).await
             && error_status(&denial) == Some(403)
         {
             return Err(denial);

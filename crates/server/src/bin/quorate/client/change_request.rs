@@ -1,17 +1,19 @@
 //! The changes that the CLI sends to `POST /quorate/v1/changes`.
 
+use hyper::Method;
 use quorate::api::native_types::applied::AppliedDigests;
 use quorate::api::native_types::config::{ConfigName, ConfigSummary};
+use quorate::api::params::PRECHECK_HEADER;
 use quorate_core::content::Md5;
 use quorate_core::model::policy::{POLICY_DATA_ID, POLICY_GROUP};
 use serde::{Deserialize, Serialize};
 
-use super::ApiClient;
 use super::config_metadata::FileMetadata;
 use super::current_config::CurrentConfig;
 use super::lenient_serde::or_default;
 use super::resource_name::ResourceName;
 use super::response::check_response;
+use super::{ApiClient, ApiResponse, FORM, JSON, OutgoingRequest};
 use crate::terminal::output::plain_text;
 
 pub(crate) const CHANGES_PATH: &str = "/quorate/v1/changes";
@@ -147,11 +149,63 @@ impl DryRunOutcome {
     }
 }
 
+/// The reason for a request that may write, which decides how the audit log records it.
+#[derive(Clone, Copy)]
+pub(crate) enum RequestPurpose {
+    /// The user has asked for this write or this dry run.
+    Requested,
+    /// The request is a dry run that precedes a real write.
+    Precheck,
+}
+
+impl RequestPurpose {
+    /// Returns the purpose of a dry run, given whether the user has passed `--dry-run`.
+    pub(crate) const fn of_dry_run(is_requested: bool) -> Self {
+        if is_requested { Self::Requested } else { Self::Precheck }
+    }
+
+    const fn headers(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Requested => &[],
+            Self::Precheck => &[(PRECHECK_HEADER, "true")],
+        }
+    }
+}
+
 impl ApiClient {
+    /// Sends a write or its dry run.
+    pub(crate) async fn post_for(
+        &self,
+        purpose: RequestPurpose,
+        path: &str,
+        body: &impl Serialize,
+    ) -> anyhow::Result<ApiResponse> {
+        let body = serde_json::to_vec(body)?.into();
+        let headers = purpose.headers();
+        self.send(&OutgoingRequest {
+            method: Method::POST,
+            path,
+            content_type: JSON,
+            body,
+            headers,
+        })
+        .await
+    }
+
     /// Fails with the server's denial unless the user may write a configuration. Changes nothing.
-    pub(crate) async fn check_write_permission(&self, name: &ResourceName) -> anyhow::Result<()> {
-        let form = format!("{}&content=probe", name.v3_query("dataId"));
-        Ok(check_response(&self.post_form("/v3/console/cs/config?dry-run=true", form).await?)?)
+    pub(crate) async fn check_write_permission(
+        &self,
+        name: &ResourceName,
+        purpose: RequestPurpose,
+    ) -> anyhow::Result<()> {
+        let request = OutgoingRequest {
+            method: Method::POST,
+            path: "/v3/console/cs/config?dry-run=true",
+            content_type: FORM,
+            body: format!("{}&content=probe", name.v3_query("dataId")).into(),
+            headers: purpose.headers(),
+        };
+        Ok(check_response(&self.send(&request).await?)?)
     }
 }
 

@@ -130,7 +130,8 @@ pub(super) async fn publish(request: AdminRequest) -> Result<Response, ApiError>
 
 fn read_publish(request: &AdminRequest) -> Result<(PublishRequest, PublishOptions), ApiError> {
     let params = request.checked_params()?;
-    let caller = publish_options::publisher(&request.client.caller, &params);
+    let caller =
+        publish_options::publisher(&request.client.caller, &request.parts.headers, &params);
     let key = caller.authorize(request.key(&params)?)?;
     request.required(&params, "content")?;
     let content = params.first("content").map_err(malformed)?.unwrap_or_default();

@@ -10,6 +10,7 @@ use quorate_core::content::{ContentType, Md5};
 use quorate_core::model::gray::GrayRule;
 use quorate_core::time::Revision;
 
+use crate::api::http::request::precheck;
 use crate::auth::Caller;
 use crate::codec::excerpt::excerpt;
 use crate::codec::form::{FormError, FormParams};
@@ -76,9 +77,13 @@ pub(crate) fn is_dry_run(params: &FormParams<'_>) -> Result<bool, FormError> {
 }
 
 /// Returns the caller that authorizes a publish with these parameters, which may ask for a dry run.
-pub(crate) fn publisher<'a>(caller: &'a Caller, params: &FormParams<'_>) -> Cow<'a, Caller> {
+pub(crate) fn publisher<'a>(
+    caller: &'a Caller,
+    headers: &HeaderMap,
+    params: &FormParams<'_>,
+) -> Cow<'a, Caller> {
     if is_dry_run(params) == Ok(true) {
-        Cow::Owned(caller.for_dry_run())
+        Cow::Owned(precheck::dry_run_caller(caller, headers))
     } else {
         Cow::Borrowed(caller)
     }

@@ -59,7 +59,7 @@ impl SourceTargetArgs {
         if source.content().is_none() {
             bail!(config_not_found(ctx, &from).await);
         }
-        let target = ctx.fetch_for_write(&to).await?;
+        let target = ctx.fetch_for_write(&to, self.dry_run).await?;
         namespace_check::warn(ctx).await;
         let request = PromotionRequest {
             source: (&from).into(),

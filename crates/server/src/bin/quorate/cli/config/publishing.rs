@@ -101,7 +101,7 @@ impl PublishArgs {
             let is_unchanged = is_up_to_date(&content, &metadata, current);
             Ok(AtomicPlan::single(publish(&name, &content, &metadata, current), is_unchanged))
         };
-        let mut current = ctx.fetch_for_write(&name).await?;
+        let mut current = ctx.fetch_for_write(&name, dry_run).await?;
         let mut open = OpenRollouts::default();
         // If there is a write, the server checks it against the open rollouts.
         if plan(&current)?.changes.is_empty() || rollout.abort_rollouts {

@@ -153,7 +153,7 @@ pub(super) fn read(
     let (content_type, metadata) =
         publish_options::read_metadata(&params, "config_tags").map_err(malformed)?;
     let content = into_exact_bytes(content);
-    let key = publish_options::publisher(&client.caller, &params).authorize(key)?;
+    let key = publish_options::publisher(&client.caller, headers, &params).authorize(key)?;
     let request = PublishRequest {
         content_type,
         metadata,

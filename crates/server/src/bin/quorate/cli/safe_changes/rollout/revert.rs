@@ -12,6 +12,7 @@ use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::submit::Question;
 use crate::cli::safe_changes::submit::rehearsal::check_revert;
 use crate::cli::safe_changes::submit::rejection::explain_revert;
+use crate::client::change_request::RequestPurpose;
 use crate::terminal::exit_code::CommandOutput;
 use crate::terminal::output::{pluralize, row, table};
 
@@ -30,7 +31,8 @@ impl RolloutRevert {
 
     async fn submit(self, ctx: &CommandContext) -> Result<CommandOutput> {
         if self.is_dry_run || self.asks {
-            let rollout = check_revert(ctx, self.id).await?;
+            let rollout =
+                check_revert(ctx, self.id, RequestPurpose::of_dry_run(self.is_dry_run)).await?;
             let preview = listing(&rollout);
             let count = pluralize(rollout.changes.len(), "configuration");
             if self.is_dry_run {

@@ -8,7 +8,7 @@ use super::plan::PlannedBatch;
 use super::request::{BatchRequest, PlanParts};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
-use crate::client::change_request::{ConfigChange, ConfigPublish};
+use crate::client::change_request::{ConfigChange, ConfigPublish, RequestPurpose};
 use crate::client::config_metadata::FileMetadata;
 use crate::client::resource_name::{DEFAULT_GROUP, ResourceName};
 use crate::terminal::output::print_error;
@@ -122,7 +122,8 @@ async fn fetch(ctx: &CommandContext, changes: &[ConfigChange]) -> Result<PlanRep
     let batch = &PlannedBatch::Configs(changes);
     let flags = &RolloutFlags::default();
     let request = BatchRequest { batch, flags, is_dry_run: true, attaches: false, expected: &[] };
-    Ok(request.plan(ctx, PlanParts::default()).await?.into_inner().plan.unwrap_or_default())
+    let result = request.plan(ctx, PlanParts::default(), RequestPurpose::Precheck).await?;
+    Ok(result.into_inner().plan.unwrap_or_default())
 }
 
 fn report(ctx: &CommandContext, plan: &PlanReport, force: bool) -> Result<()> {

@@ -17,8 +17,9 @@ use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::open_rollouts::OpenRollouts;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
+use crate::client::change_request::RequestPurpose;
 use crate::client::resource_name::ResourceName;
-use crate::client::response::{Received, ServerError};
+use crate::client::response::{Received, ServerError, parse_response};
 
 /// The dry runs of one command.
 pub(super) struct Rehearsal<'a> {
@@ -79,13 +80,17 @@ impl Rehearsal<'_> {
         Ok(verdict)
     }
 
+    const fn purpose(&self) -> RequestPurpose {
+        RequestPurpose::of_dry_run(self.is_dry_run)
+    }
+
     /// Adds the plan of a batch to the verdict, and returns the refusals that apply to the command.
     async fn plan(
         &self,
         request: &BatchRequest<'_>,
         verdict: &mut Verdict,
     ) -> Result<Vec<Refusal>> {
-        let result = request.plan(self.ctx, self.parts).await?;
+        let result = request.plan(self.ctx, self.parts, self.purpose()).await?;
         let plan = result.plan.clone().unwrap_or_default();
         let is_preview = self.is_dry_run && plan.refusals.iter().any(|it| it.status == 403);
         let mut refusals = Vec::new();
@@ -127,7 +132,7 @@ impl Rehearsal<'_> {
         verdict: &mut Verdict,
     ) -> Result<Option<ServerError>> {
         let batch = request.batch;
-        let mut result = request.send(self.ctx).await;
+        let mut result = request.send_for(self.ctx, self.purpose()).await;
         let is_aborted = |error: &ServerError| {
             let id = error.detail("rollout").and_then(|id| id.parse().ok());
             id.is_some_and(|id| verdict.aborted.contains(&id))
@@ -143,7 +148,7 @@ impl Rehearsal<'_> {
         };
         if self.flags.is_requested() && meets_aborted_rollout {
             request.attaches = false;
-            result = request.send(self.ctx).await;
+            result = request.send_for(self.ctx, self.purpose()).await;
         }
         let error = match result {
             Ok(accepted) => {
@@ -173,8 +178,11 @@ impl Rehearsal<'_> {
             }
             // Without a batch, nothing has shown yet whether the user may only read.
             if writes_nothing
-                && let Err(error) =
-                    self.ctx.server.check_write_permission(&ResourceName::from(&row.name)).await
+                && let Err(error) = self
+                    .ctx
+                    .server
+                    .check_write_permission(&ResourceName::from(&row.name), self.purpose())
+                    .await
                 && let Some(error) = ServerError::of(&error).filter(|it| self.is_write_denial(it))
             {
                 return Ok(vec![Refusal { name: None, error: error.clone() }]);
@@ -214,9 +222,11 @@ fn refusal_of(plan: &PlanReport, found: &PlanRefusal) -> Refusal {
 pub(in crate::cli) async fn check_revert(
     ctx: &CommandContext,
     id: u64,
+    purpose: RequestPurpose,
 ) -> Result<Received<RolloutView>> {
     let path = format!("{ROLLOUTS_PATH}/{id}/revert");
-    ctx.server.post_json(&path, &json!({"reason": ctx.note, "dryRun": true})).await
+    let body = json!({"reason": ctx.note, "dryRun": true});
+    Ok(parse_response(&ctx.server.post_for(purpose, &path, &body).await?)?)
 }
 
 fn preview_warning(

@@ -10,7 +10,7 @@ use super::plan::{BuildingRoute, PlannedBatch};
 use crate::cli::context::{CommandContext, seen_namespaces};
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
 use crate::cli::safe_changes::rollout::wait::ROLLOUTS_PATH;
-use crate::client::change_request::{CHANGES_PATH, ConfigChange};
+use crate::client::change_request::{CHANGES_PATH, ConfigChange, RequestPurpose};
 use crate::client::failover::NoResponse;
 use crate::client::response::{Received, parse_response};
 use crate::client::server_release::ServerTooOld;
@@ -166,6 +166,7 @@ impl BatchRequest<'_> {
         &self,
         ctx: &CommandContext,
         PlanParts { diffs, counts_listeners, finds_secrets }: PlanParts,
+        purpose: RequestPurpose,
     ) -> Result<Received<ChangesResult>> {
         let (path, body) = self.direct(ctx);
         let parts = match diffs {
@@ -186,7 +187,8 @@ impl BatchRequest<'_> {
         );
         // This is the first request that carries the content. A server that rejects it as too large can
         // close the connection before the client reads the 413.
-        let result: Received<ChangesResult> = match ctx.server.post(&path, &body).await {
+        let result: Received<ChangesResult> = match ctx.server.post_for(purpose, &path, &body).await
+        {
             Ok(response) if response.status == 413 && bytes > 0 => bail!(too_large),
             Ok(response) => parse_response(&response)?,
             Err(error)
@@ -207,11 +209,19 @@ impl BatchRequest<'_> {
     }
 
     pub(super) async fn send(&self, ctx: &CommandContext) -> Result<Accepted> {
+        self.send_for(ctx, RequestPurpose::Requested).await
+    }
+
+    pub(super) async fn send_for(
+        &self,
+        ctx: &CommandContext,
+        purpose: RequestPurpose,
+    ) -> Result<Accepted> {
         if self.creates_rollout() {
-            return self.create_rollout(ctx, self.batch.changes()).await;
+            return self.create_rollout(ctx, self.batch.changes(), purpose).await;
         }
         let (path, body) = self.direct(ctx);
-        let result = ctx.server.post_json(path, &body).await?;
+        let result = parse_response(&ctx.server.post_for(purpose, path, &body).await?)?;
         if !self.is_dry_run {
             for publish in self.batch.changes().iter().filter_map(ConfigChange::as_publish) {
                 seen_namespaces::note(&publish.name.namespace);
@@ -224,6 +234,7 @@ impl BatchRequest<'_> {
         &self,
         ctx: &CommandContext,
         changes: &[ConfigChange],
+        purpose: RequestPurpose,
     ) -> Result<Accepted> {
         let namespace = changes.first().map(|it| it.name().namespace).unwrap_or_default();
         let mut body = json!({"changes": changes});
@@ -234,7 +245,7 @@ impl BatchRequest<'_> {
         set_flag(&mut body, "attach", self.attaches);
         set_flag(&mut body, "dryRun", self.is_dry_run);
         self.set_expected(&mut body);
-        let mut response = ctx.server.post(ROLLOUTS_PATH, &body).await?;
+        let mut response = ctx.server.post_for(purpose, ROLLOUTS_PATH, &body).await?;
         let is_new = response.status == 201;
         if is_new {
             response.status = 200;

@@ -3,7 +3,7 @@
 //! They describe the running providers, so neither a repository nor an earlier revision knows their
 //! correct content, and a new consumer finds no provider without them. `apply` and restores leave
 //! them alone, and a policy can exempt Dubbo's own writes. The formats are those of
-//! `NacosMetadataReport` in Dubbo 3.3.6, and of `metadata/report/nacos` in dubbo-go 3.1.0 to 3.3.2.
+//! `NacosMetadataReport` in Dubbo 3.3.6, and of `metadata/report/nacos` in dubbo-go 3.1.0 to 3.3.3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 /// The group of the configs that map an interface to the applications that provide it.
 const MAPPING_GROUP: &str = "mapping";
 
-/// The lengths of a hexadecimal revision: an MD5 in Java, and a SHA-512 from dubbo-go 3.3.2 on.
+/// The lengths of a hexadecimal revision: an MD5 in Java and dubbo-go 3.3.3, and a SHA-512 in
+/// dubbo-go 3.3.2.
 const HEX_REVISION_DIGITS: [usize; 2] = [32, 128];
 
 /// The revision of an application without services, which dubbo-go omits from the content.

@@ -43,7 +43,7 @@ async function connect(serverList, namespace = 'public') {
 }
 
 function instance(port, version = 'a', more = {}) {
-  return { ip: '10.0.0.1', port, ...more, metadata: { version, ...more.metadata } };
+  return { ip: '127.0.0.1', port, ...more, metadata: { version, ...more.metadata } };
 }
 
 const describe = (hosts) => hosts.map((host) => `${host.port}=${host.metadata.version}`).sort().join(' ');

@@ -21,7 +21,7 @@ from v2.nacos import (
     SubscribeServiceParam,
 )
 
-IP = "10.0.0.1"
+IP = "127.0.0.1"
 clients = 0
 
 

@@ -17,7 +17,7 @@ from cases import GROUP, LOGIN, TIMEOUT_SECONDS, end, assert_equal, describe, re
 from nacos import NacosClient
 from nacos.listener import SubscribeListener
 
-IP = "10.0.0.1"
+IP = "127.0.0.1"
 # Timeouts after which an instance without heartbeats expires.
 BEATS = {
     "preserved.heart.beat.interval": "1000",

@@ -14,7 +14,7 @@ import (
 	"github.com/nacos-group/nacos-sdk-go/v2/vo"
 )
 
-const ip = "10.0.0.1"
+const ip = "127.0.0.1"
 
 func connectNaming(servers []string, namespace string) naming_client.INamingClient {
 	client, err := clients.NewNamingClient(parameters(servers, namespace))

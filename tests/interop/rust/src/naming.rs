@@ -23,7 +23,7 @@ async fn connect(servers: &str, namespace: &str) -> Result<NamingService, super:
 
 fn instance(port: i32, version: &str) -> ServiceInstance {
     let metadata = HashMap::from([("version".to_owned(), version.to_owned())]);
-    ServiceInstance { ip: "10.0.0.1".to_owned(), port, metadata, ..ServiceInstance::default() }
+    ServiceInstance { ip: "127.0.0.1".to_owned(), port, metadata, ..ServiceInstance::default() }
 }
 
 /// Formats instances as sorted port=version pairs, such as "1=a 2=b".

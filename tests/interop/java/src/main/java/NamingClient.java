@@ -21,7 +21,7 @@ import java.util.concurrent.TimeUnit;
 public class NamingClient {
   static final String GROUP = ConfigClient.GROUP;
   static final int TIMEOUT_SECONDS = ConfigClient.TIMEOUT_SECONDS;
-  static final String IP = "10.0.0.1";
+  static final String IP = "127.0.0.1";
 
   static NamingService connect(String servers, String namespace) throws Exception {
     Properties properties = ConfigClient.properties(servers);

@@ -1,9 +1,11 @@
 package pair;
 
+import java.lang.reflect.Field;
 import java.net.ServerSocket;
 import java.util.Arrays;
 import java.util.Set;
 import java.util.TreeSet;
+import org.apache.dubbo.common.utils.NetUtils;
 import org.apache.dubbo.config.ApplicationConfig;
 import org.apache.dubbo.config.ProtocolConfig;
 import org.apache.dubbo.config.ReferenceConfig;
@@ -23,6 +25,13 @@ public class Pair {
     }
 
     static String registry;
+
+    /** Dubbo rejects a configured loopback address, and would register another interface's. */
+    static void useLoopback() throws ReflectiveOperationException {
+        Field address = NetUtils.class.getDeclaredField("HOST_ADDRESS");
+        address.setAccessible(true);
+        address.set(null, "127.0.0.1");
+    }
 
     static DubboBootstrap start(String application) {
         ApplicationConfig config = new ApplicationConfig(application);
@@ -66,6 +75,7 @@ public class Pair {
 
     public static void main(String[] nodes) {
         try {
+            useLoopback();
             run(nodes);
             System.exit(0);
         } catch (Throwable error) {

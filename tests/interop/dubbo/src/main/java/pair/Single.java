@@ -1,8 +1,6 @@
 package pair;
 
-import java.lang.reflect.Field;
 import java.net.ServerSocket;
-import org.apache.dubbo.common.utils.NetUtils;
 import org.apache.dubbo.config.ApplicationConfig;
 import org.apache.dubbo.config.ProtocolConfig;
 import org.apache.dubbo.config.ReferenceConfig;
@@ -19,10 +17,7 @@ import org.apache.dubbo.config.bootstrap.DubboBootstrap;
 public class Single {
     public static void main(String[] args) {
         try {
-            // Dubbo rejects a configured loopback address, and would register another interface's.
-            Field address = NetUtils.class.getDeclaredField("HOST_ADDRESS");
-            address.setAccessible(true);
-            address.set(null, "127.0.0.1");
+            Pair.useLoopback();
             ApplicationConfig application = new ApplicationConfig(args[0]);
             application.setQosEnable(false);
             application.setRegisterMode(args.length > 3 ? args[3] : "instance");

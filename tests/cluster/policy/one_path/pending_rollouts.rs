@@ -27,6 +27,7 @@ async fn write_that_would_end_scheduled_rollout_needs_force() {
         Command::Replace,
         Command::Promote,
         Command::Copy,
+        Command::Import,
         Command::GrayPromote,
     ];
     check_all(commands, async |command| {

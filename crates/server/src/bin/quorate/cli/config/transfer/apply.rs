@@ -59,6 +59,10 @@ impl ChangePlan for PlannedUpload<'_> {
         self.plan.revisions.get(name).copied()
     }
 
+    fn protects_pending_rollouts(&self) -> bool {
+        matches!(self.planner.upload.mode, ApplyMode::Import { .. })
+    }
+
     fn preamble(&self) -> &str {
         &self.plan.text
     }

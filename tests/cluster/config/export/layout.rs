@@ -142,3 +142,27 @@ async fn part_of_tree_does_not_go_to_inherited_namespace() {
     let output = site.ok("apply -f ~/tree/staging/shop -g shop").await;
     assert_names(&output, &["staging/shop/a.yaml"], &[]);
 }
+
+#[tokio::test]
+async fn part_of_tree_is_recognized_by_its_group_on_server() {
+    let site = ExportSite::start().await;
+    site.write("tree/prod/shop/a.yaml", "a: 1\n");
+    site.ok("apply -f ~/tree").await;
+    site.write("tree/prod/shop/new.yaml", "b: 1\n");
+    for line in [
+        "apply -f ~/tree/prod/shop/a.yaml",
+        "apply -f ~/tree/prod/shop/new.yaml",
+        "apply -f ~/tree/prod/shop",
+        "apply -f ~/tree/prod/shop -n prod",
+        "config import ~/tree/prod/shop",
+    ] {
+        assert_names(&site.fails(line).await, &["--namespace prod --group shop"], &[]);
+    }
+    site.ok("apply -f ~/tree/prod/shop -n public -g G").await;
+
+    for directory in ["src/main/resources", "deploy/prod", "prod/resources", "a+b/c"] {
+        site.write(&format!("{directory}/app.yaml"), "a: 1\n");
+        let output = site.ok(&format!("apply -f ~/{directory} --dry-run")).await;
+        assert_names(&output, &["public/DEFAULT_GROUP/app.yaml"], &["has not been created"]);
+    }
+}

@@ -95,6 +95,7 @@ impl ConfigUpload {
     pub(super) async fn perform(self, ctx: &CommandContext) -> Result<CommandOutput> {
         let mut input = self.read(ctx.namespace.as_deref())?;
         self.check_flags(ctx, &mut input)?;
+        self.check_place(ctx, &input).await?;
         for note in &input.notes {
             print_error(note);
         }

@@ -14,7 +14,7 @@ use super::directory::Folder;
 use super::file_names::{can_be_file, is_hidden};
 use super::import_formats::{DefaultNames, ExportFile, FileFormat, has_extension};
 use super::input::{Layout, TransferInput};
-use super::tree_place::place_in_tree;
+use super::tree_place::{find_place, place_in_tree};
 use super::unmanaged::TreeLevel;
 use crate::cli::context::CommandContext;
 use crate::cli::safe_changes::rollout::args::RolloutFlags;
@@ -186,28 +186,36 @@ impl ConfigUpload {
             }
             Layout::Tree => {}
         }
-        self.check_place(ctx, input)
+        Ok(())
     }
 
     /// Rejects a part of a tree that an omitted flag would send to another namespace or group.
-    fn check_place(&self, ctx: &CommandContext, input: &TransferInput) -> Result<()> {
+    pub(super) async fn check_place(
+        &self,
+        ctx: &CommandContext,
+        input: &TransferInput,
+    ) -> Result<()> {
+        let Some(first) = input.configs.keys().next() else { return Ok(()) };
         let command = match self.mode {
-            _ if input.configs.is_empty() => return Ok(()),
             ApplyMode::Apply { .. } => "apply -f",
             ApplyMode::Import { .. } if self.path.is_dir() => "config import",
             ApplyMode::Import { .. } => return Ok(()),
         };
-        let place = match input.layout {
-            Layout::Tree => None,
-            Layout::Export => place_in_tree(&self.directory(input), 1),
-            Layout::Flat | Layout::File => place_in_tree(&self.directory(input), 2),
+        let depth = match input.layout {
+            Layout::Tree => return Ok(()),
+            Layout::Export => 1,
+            Layout::Flat | Layout::File => 2,
         };
-        let Some(place) = place else { return Ok(()) };
         let namespace_flag = ctx.namespace.as_deref().filter(|_| !ctx.is_namespace_inherited);
         let flags = [
             ("--namespace", namespace_flag, ctx.default_namespace()),
             ("--group", self.names.group.as_deref(), DEFAULT_GROUP),
         ];
+        if flags.iter().take(depth).all(|(_, given, _)| given.is_some()) {
+            return Ok(());
+        }
+        let place = find_place(ctx, &self.directory(input), depth, &first.group).await?;
+        let Some(place) = place else { return Ok(()) };
         let path = self.path.to_string_lossy();
         let mut words = vec![format!("{command} {}", shell::quote(&path))];
         let mut omitted = Vec::new();

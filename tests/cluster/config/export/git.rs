@@ -159,7 +159,10 @@ async fn prune_deletes_only_files_that_the_branch_has_had() {
     for input in ["tree --force", "tree --base ~/base", "generated", "shallow/tree"] {
         let output = site.ok(&format!("apply --prune --dry-run -f ~/{input}")).await;
         assert_names(&output, &["- public/G/theirs.yaml"], &[]);
+        assert_eq!(output.contains("clone is shallow"), input == "shallow/tree", "{output}");
     }
+    site.write("shallow/tree/public/G/theirs.yaml", "b: 1\n");
+    assert_names(&site.ok("apply --prune -f ~/shallow/tree").await, &[], &["clone is shallow"]);
 
     git(&site, "merge theirs");
     git(&site, "revert --no-edit HEAD");

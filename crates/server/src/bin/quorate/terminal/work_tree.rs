@@ -164,18 +164,22 @@ pub(crate) fn never_committed<'a>(
 }
 
 /// Returns the files that Git tracks below a [resolved](resolve) directory, relative to it. Returns
-/// none outside a work tree, and in a shallow clone, whose history lacks the deleted files.
+/// none outside a work tree.
 ///
 /// # Errors
 /// The directory is in a work tree, and Git is missing or fails.
-pub(crate) fn tracked_with_history(directory: &Path) -> Result<Vec<String>> {
-    if !directory.ancestors().any(|it| it.join(".git").exists())
-        || git(directory, &["rev-parse", "--is-shallow-repository"], &[])?.starts_with(b"true")
-    {
+pub(crate) fn tracked(directory: &Path) -> Result<Vec<String>> {
+    if !directory.ancestors().any(|it| it.join(".git").exists()) {
         return Ok(Vec::new());
     }
     let output = git(directory, &["ls-files", "-z"], &[])?;
     Ok(String::from_utf8_lossy(&output).split_terminator('\0').map(str::to_owned).collect())
+}
+
+/// Returns whether a directory is in a shallow clone, whose history lacks the deleted files.
+pub(crate) fn is_shallow(directory: &Path) -> bool {
+    let output = git(directory, &["rev-parse", "--is-shallow-repository"], &[]);
+    output.is_ok_and(|it| it.starts_with(b"true"))
 }
 
 /// Returns the [resolved](resolve) paths that are in a work tree.

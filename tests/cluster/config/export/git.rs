@@ -168,3 +168,23 @@ async fn prune_deletes_only_files_that_the_branch_has_had() {
     git(&site, "revert --no-edit HEAD");
     assert_names(&site.ok(prune).await, &["- public/G/theirs.yaml"], &[]);
 }
+
+#[tokio::test]
+#[ignore = "system: needs git"]
+async fn prune_follows_moved_tree_but_spares_other_tree() {
+    let site = start().await;
+    for file in [A, "tree/public/G/old.yaml", "other/public/G/theirs.yaml"] {
+        site.write(file, "a: 1\n");
+    }
+    commit(&site);
+    site.ok("apply -f ~/tree").await;
+    git(&site, "mv tree moved");
+    fs::remove_file(site.path("moved/public/G/old.yaml")).unwrap();
+    let prune = "apply -f ~/moved --prune";
+    assert_names(&site.ok(&format!("{prune} --dry-run")).await, &["- public/G/old.yaml"], &[]);
+    commit(&site);
+    assert_names(&site.ok(prune).await, &["- public/G/old.yaml"], &[]);
+
+    site.ok("apply -f ~/other").await;
+    assert_names(&site.fails(prune).await, &["G/theirs.yaml", "never had its file"], &[]);
+}

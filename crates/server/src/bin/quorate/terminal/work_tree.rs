@@ -16,6 +16,10 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::destination::MAX_LINKS;
 
+/// The command that lists the files in the history of the commit and the paths on standard input.
+const LOG: &str = "log --no-show-signature --no-follow --no-renames --full-history --root -m \
+                   --format= --name-only -z --ignore-missing --stdin";
+
 /// Returns the absolute path without symbolic links. The file and its directories need not exist.
 pub(crate) fn resolve(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -148,19 +152,46 @@ pub(crate) fn committed<'a>(
 pub(crate) fn never_committed<'a>(
     paths: impl Iterator<Item = &'a Path>,
 ) -> Result<BTreeSet<&'a Path>> {
-    const LOG: &str = "--literal-pathspecs log --no-show-signature --no-follow --no-renames \
-                       --full-history --root -m --format= --name-only -z --ignore-missing --stdin";
     let mut unknown = committable(paths)?;
     for (root, mut paths) in by_work_tree(unknown.iter().copied()) {
         paths.retain(|path| !relative(root, path).iter().any(u8::is_ascii_control));
         let mut input = b"HEAD\n--\n".to_vec();
         input.extend(paths.iter().flat_map(|path| relative(root, path).into_iter().chain(*b"\n")));
-        let output = git(root, &LOG.split(' ').collect::<Vec<_>>(), &input)?;
+        let arguments: Vec<_> = ["--literal-pathspecs"].into_iter().chain(LOG.split(' ')).collect();
+        let output = git(root, &arguments, &input)?;
         for name in output.split(|it| *it == 0) {
             unknown.remove(root.join(OsStr::from_bytes(name)).as_path());
         }
     }
     Ok(unknown)
+}
+
+/// Returns those of the path suffixes that a file in the history of `HEAD` has, unless Git still tracks
+/// such a file outside the [resolved](resolve) directory.
+///
+/// # Errors
+/// The directory is in a work tree, and Git is missing or fails.
+pub(crate) fn formerly_committed(
+    directory: &Path,
+    mut suffixes: Vec<String>,
+) -> Result<Vec<String>> {
+    let root = directory.ancestors().find(|it| it.join(".git").exists());
+    let Some(root) = root.filter(|_| !suffixes.is_empty()) else { return Ok(Vec::new()) };
+    let patterns: Vec<_> = suffixes.iter().map(|it| format!(":(glob)**/{it}")).collect();
+    let paths = |output: Vec<u8>| -> BTreeSet<PathBuf> {
+        String::from_utf8_lossy(&output).split_terminator('\0').map(PathBuf::from).collect()
+    };
+    let input = format!("HEAD\n--\n{}\n", patterns.join("\n"));
+    let past = paths(git(root, &LOG.split(' ').collect::<Vec<_>>(), input.as_bytes())?);
+    let mut arguments = vec!["ls-files", "-z", "--"];
+    arguments.extend(patterns.iter().map(String::as_str));
+    let mut elsewhere = paths(git(root, &arguments, &[])?);
+    elsewhere.retain(|path| !root.join(path).starts_with(directory));
+    suffixes.retain(|suffix| {
+        let has = |files: &BTreeSet<PathBuf>| files.iter().any(|it| it.ends_with(suffix));
+        has(&past) && !has(&elsewhere)
+    });
+    Ok(suffixes)
 }
 
 /// Returns the files that Git tracks below a [resolved](resolve) directory, relative to it. Returns

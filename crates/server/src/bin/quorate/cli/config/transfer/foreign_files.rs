@@ -43,7 +43,13 @@ pub(super) fn find(
     let unknown =
         work_tree::never_committed(paths.iter().map(PathBuf::as_path)).unwrap_or_default();
     let foreign = names.iter().zip(&paths).filter(|(_, path)| unknown.contains(path.as_path()));
-    foreign.map(|(name, _)| ResourceName::clone(name)).collect()
+    let mut foreign: BTreeSet<_> = foreign.map(|(name, _)| ResourceName::clone(name)).collect();
+    // The tree may have been moved since it had the file.
+    let suffixes = foreign.iter().map(ResourceName::to_string).collect();
+    let moved =
+        work_tree::formerly_committed(&work_tree::resolve(directory), suffixes).unwrap_or_default();
+    foreign.retain(|name| !moved.contains(&name.to_string()));
+    foreign
 }
 
 /// Returns whether Git tracks a configuration's file, which is `depth` levels below the directory.

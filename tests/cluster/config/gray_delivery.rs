@@ -68,6 +68,40 @@ async fn wait_fails_after_write_if_listener_misses_change() {
 }
 
 #[tokio::test]
+async fn wait_fails_without_write_if_listener_is_outdated() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client(0);
+    publish(client, "", "content=1").await;
+    let outdated = listen(&cluster, 0, "1").await;
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("a"), "2").unwrap();
+    std::fs::write(directory.path().join("new"), "1").unwrap();
+    let server = format!("http://{}", client.address());
+    let run = async |line: &str| {
+        let line = line.replace('~', directory.path().to_str().unwrap());
+        let arguments: Vec<_> = line.split(' ').collect();
+        quorate_with(&arguments, &[("QUORATE_SERVER", &server)], "").await
+    };
+    let repeated = "config publish G/a ~/a --wait";
+    publish(client, "", "content=2").await;
+    run("config publish G/a ~/a").await.expect_success();
+    run(&format!("{repeated} --dry-run")).await.expect_success();
+
+    // The last command also writes another configuration.
+    let lines = [repeated, "apply -f ~/a -g G --wait", "apply -f ~ -g G --wait"];
+    let outputs = join_all(lines.iter().map(|line| run(line))).await;
+    for output in &outputs {
+        let has_reason = output.stderr.contains("G/a is unchanged, but not all of its listeners");
+        assert!(output.code == Some(1) && has_reason, "{output:#?}");
+    }
+    assert!(outputs[2].stdout.contains("made 1 change"), "{outputs:#?}");
+
+    drop(outdated);
+    let _current = listen(&cluster, 0, "2").await;
+    run(repeated).await.expect_success();
+}
+
+#[tokio::test]
 async fn wait_omits_clients_that_gray_release_holds_back() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client(0);
@@ -93,6 +127,7 @@ async fn wait_omits_clients_that_gray_release_holds_back() {
     std::fs::write(directory.path().join("a"), "4").unwrap();
     let applied = run(&format!("apply -f {}/a -g G --wait", directory.path().display()), "").await;
     assert!(applied.success && applied.stderr.contains(held_back), "{applied:#?}");
+    run("config publish G/a --wait", "4").await.expect_success();
 
     // A deletion withdraws the release, so it is meant for its clients too.
     let changes = json!({"changes": [{"remove": {"group": "G", "dataId": "a"}}],

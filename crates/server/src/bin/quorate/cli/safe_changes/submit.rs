@@ -6,6 +6,7 @@
 //! - [`request`]: sends one batch. [`rehearsal`]: collects the server's verdict on all of them.
 //! - [`findings`], [`plan_text`]: the mistakes, warnings and diffs in the server's plan.
 //! - [`pending_rollouts`]: the effects of a direct write on them.
+//! - [`unchanged_listeners`]: the wait for the configurations that need no write.
 //! - [`rejection`]: adds the next step to an error, by its code.
 
 pub(in crate::cli) mod findings;
@@ -16,6 +17,7 @@ pub(in crate::cli) mod rehearsal;
 pub(in crate::cli) mod rejection;
 pub(in crate::cli) mod report;
 mod request;
+mod unchanged_listeners;
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -198,7 +200,18 @@ pub(in crate::cli) async fn submit(
         notes.print(&accepted.notes(batch, &submission.flags, false));
     }
     let Submission { flags, undo, .. } = &submission;
-    report::conclude(ctx, &batches, accepted, flags, *undo, plan.preamble()).await
+    let mut submitted =
+        report::conclude(ctx, &batches, accepted, flags, *undo, plan.preamble()).await?;
+    if flags.wait
+        && !flags.is_requested()
+        && let Err(error) = unchanged_listeners::wait(ctx, &plan.unchanged_names()).await
+    {
+        // The output of a write has its revision and its undo.
+        let Submitted::Written(written) = &mut submitted else { return Err(error) };
+        print_error(&format!("{error:#}"));
+        written.has_failed_wait = true;
+    }
+    Ok(submitted)
 }
 
 /// Prints the notes on the applications that the batches do not reach, unless that has been done.

@@ -63,6 +63,10 @@ impl ChangePlan for PlannedUpload<'_> {
         matches!(self.planner.upload.mode, ApplyMode::Import { .. })
     }
 
+    fn unchanged_names(&self) -> Vec<ResourceName> {
+        self.plan.unchanged.iter().rev().map(|(_, name)| name.clone()).collect()
+    }
+
     fn preamble(&self) -> &str {
         &self.plan.text
     }

@@ -43,6 +43,8 @@ pub(super) struct ApplyPlan {
     pub(super) near_misses: Vec<(ResourceName, String)>,
     /// The revisions that the changes were planned for, of the configurations that exist.
     pub(super) revisions: BTreeMap<ResourceName, u64>,
+    /// The configurations that equal their files, each after the revision of its last change.
+    pub(super) unchanged: BTreeSet<(u64, ResourceName)>,
     /// The updates of apply records that no change carries.
     pub(super) record_updates: Vec<AppliedUpdate>,
     /// The reason why the plan was made without apply records, and its effect.

@@ -140,7 +140,7 @@ impl<'a> PlanDraft<'a> {
         Ok(())
     }
 
-    /// Plans the record of a file that equals the server's version, unless the cluster has it.
+    /// Notes a file that equals the server's version, and plans its record unless the cluster has it.
     fn record_equal(
         &mut self,
         name: &ResourceName,
@@ -148,6 +148,7 @@ impl<'a> PlanDraft<'a> {
         revision: u64,
         expected_md5: Option<String>,
     ) {
+        self.plan.unchanged.insert((revision, name.clone()));
         let Some(files) = self.records else { return };
         let applied = Some(digests_of(name, config));
         if files.get(name) != applied.as_ref() {

@@ -57,6 +57,11 @@ pub(in crate::cli) trait ChangePlan {
         false
     }
 
+    /// Returns the configurations that already have the requested content, latest change first.
+    fn unchanged_names(&self) -> Vec<ResourceName> {
+        Vec::new()
+    }
+
     /// Returns the text that starts the output if the changes become a rollout.
     fn preamble(&self) -> &str {
         ""
@@ -207,6 +212,10 @@ impl ChangePlan for AtomicPlan {
 
     fn protects_pending_rollouts(&self) -> bool {
         true
+    }
+
+    fn unchanged_names(&self) -> Vec<ResourceName> {
+        self.unchanged.iter().map(|it| ResourceName::from(&it.name)).collect()
     }
 
     async fn expect_deletions(

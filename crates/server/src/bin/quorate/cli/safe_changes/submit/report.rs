@@ -139,6 +139,8 @@ pub(in crate::cli) struct Written {
     pub(in crate::cli) results: Vec<Received<ChangesResult>>,
     /// The commands that undo the batches, in the order in which to run them.
     pub(in crate::cli) undo: Vec<String>,
+    /// Whether `--wait` has failed for a configuration that needed no write.
+    pub(super) has_failed_wait: bool,
 }
 
 impl Written {
@@ -163,7 +165,8 @@ impl Written {
 
     /// Returns the command's output, which fails if `--wait` has timed out.
     pub(in crate::cli) fn output(&self, text: String) -> CommandOutput {
-        CommandOutput { text, is_success: self.missed_deliveries().next().is_none() }
+        let is_success = !self.has_failed_wait && self.missed_deliveries().next().is_none();
+        CommandOutput { text, is_success }
     }
 
     pub(in crate::cli) fn revisions(&self) -> Vec<u64> {
@@ -270,7 +273,7 @@ pub(super) async fn conclude(
     if results.is_empty() {
         return Ok(Submitted::Unchanged);
     }
-    let written = Written { results, undo };
+    let written = Written { results, undo, has_failed_wait: false };
     ctx.note_written(written.revisions(), flags.wait).await;
     written.missed_deliveries().for_each(|text| print_error(&text));
     for command in written.undo.iter().filter(|_| undo_output != UndoOutput::Result) {

@@ -74,7 +74,10 @@ async fn write_only_warns_until_rollout_is_approved() {
             ok(&case.admin.with_token(&site.reviewer).act(id, "approve").await);
             case.assert_rejected(&site.developer, line, &[CONFLICTED]).await;
         } else {
+            let list = "quorate rollout list --namespace=$NS";
+            case.run(&site.admin, list).await.assert_prints("pending").assert_omits("cannot start");
             case.run(&site.developer, line).await.assert_succeeds().assert_prints(CONFLICTED);
+            case.run(&site.admin, list).await.assert_prints("pending (cannot start)");
         }
     })
     .await;

@@ -9,7 +9,7 @@ pub(super) mod wait;
 
 use anyhow::Result;
 use quorate::api::native_types::reach::ReachRequest;
-use quorate::api::native_types::rollout::{RolloutList, RolloutView};
+use quorate::api::native_types::rollout::{RolloutList, RolloutView, RolloutWait};
 use quorate::codec::date::iso8601;
 use quorate::domain::rollout::actions::RolloutAction;
 use quorate::domain::rollout::query::MetadataChange;
@@ -115,9 +115,16 @@ async fn list(ctx: &CommandContext, args: RolloutListArgs) -> Result<String> {
                 0 => "-".to_owned(),
                 required => format!("{}/{required}", it.approvals.len()),
             };
+            let state = if it.reverted.is_some() {
+                "reverted".to_owned()
+            } else if it.waiting.as_ref().is_some_and(RolloutWait::is_futile) {
+                format!("{} (cannot start)", it.state)
+            } else {
+                it.state.to_string()
+            };
             row([
                 it.id.to_string(),
-                if it.reverted.is_some() { "reverted".to_owned() } else { it.state.to_string() },
+                state,
                 format::position(it),
                 approvals,
                 format::subject(it),

@@ -19,7 +19,7 @@ pub(crate) async fn instance_request(
     port: u16,
     extra: &str,
 ) -> String {
-    let path = format!("/nacos/v1/ns/instance?serviceName=h&ip=10.0.0.1&port={port}{extra}");
+    let path = format!("/nacos/v1/ns/instance?serviceName=h&ip=127.0.0.1&port={port}{extra}");
     cluster.client(node).call(method, &path).await.unwrap().text().to_owned()
 }
 
@@ -154,7 +154,7 @@ async fn instance_override_is_removed_when_batch_omits_instance() {
     let cluster = Cluster::start(1).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let mut register = async |ports: &[u16]| {
-        let instance = |port: &u16| json!({"ip": "10.0.0.1", "port": port});
+        let instance = |port: &u16| json!({"ip": "127.0.0.1", "port": port});
         let body = json!({"serviceName": "h", "type": "batchRegisterInstance",
             "instances": ports.iter().map(instance).collect::<Vec<_>>()});
         assert!(client.request("BatchInstanceRequest", &body).await.unwrap().is_success());
@@ -181,7 +181,7 @@ async fn deregister_removes_persistent_instance_despite_ephemeral_flag() {
             continue;
         }
         let body = json!({"serviceName": "h", "type": "deregisterInstance",
-            "instance": {"ip": "10.0.0.1", "port": port, "ephemeral": true}});
+            "instance": {"ip": "127.0.0.1", "port": port, "ephemeral": true}});
         assert!(client.request("InstanceRequest", &body).await.unwrap().is_success());
     }
     for node in 0..3 {
@@ -226,9 +226,9 @@ async fn heartbeat_registration_requires_ip() {
     };
     let rejected = beat("").await;
     assert_eq!((rejected.status, rejected.text()), (400, "Param 'ip' is required."));
-    assert_eq!(beat("&ip=10.0.0.1").await.status, 200);
+    assert_eq!(beat("&ip=127.0.0.1").await.status, 200);
     let hosts = hosts(&cluster, 0).await;
-    assert_eq!((&hosts[0]["ip"], &hosts[0]["port"]), (&json!("10.0.0.1"), &json!(80)));
+    assert_eq!((&hosts[0]["ip"], &hosts[0]["port"]), (&json!("127.0.0.1"), &json!(80)));
 }
 
 /// The instance has a cluster name that HTTP registration would reject. HTTP deregistration must
@@ -238,7 +238,7 @@ async fn http_deregisters_instance_registered_over_grpc() {
     let cluster = Cluster::start(3).await;
     let mut client = GrpcClient::set_up(cluster.nodes()[2].grpc()).await.unwrap();
     let body = json!({"serviceName": "h", "type": "batchRegisterInstance",
-        "instances": [{"ip": "10.0.0.1", "port": 80, "clusterName": "a_b"}]});
+        "instances": [{"ip": "127.0.0.1", "port": 80, "clusterName": "a_b"}]});
     assert!(client.request("BatchInstanceRequest", &body).await.unwrap().is_success());
     assert_eq!(instance_request(&cluster, 0, "DELETE", 80, "&clusterName=a_b").await, "ok");
     for node in 0..3 {
@@ -257,7 +257,7 @@ async fn created_service_accepts_ephemeral_instance() {
     assert_eq!(created.status, 200, "{created:?}");
     let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
     let body = json!({"serviceName": "h", "type": "registerInstance",
-        "instance": {"ip": "10.0.0.1", "port": 80}});
+        "instance": {"ip": "127.0.0.1", "port": 80}});
     let response = client.request("InstanceRequest", &body).await.unwrap();
     assert!(response.is_success(), "{response:?}");
     assert_eq!(hosts(&cluster, 0).await[0]["ephemeral"], json!(true));
@@ -291,7 +291,7 @@ async fn metadata_length_follows_max_metadata_setting() {
     let register = async |cluster: &Cluster, characters: usize| {
         let mut client = GrpcClient::set_up(cluster.nodes()[0].grpc()).await.unwrap();
         let body = json!({"serviceName": "h", "type": "registerInstance",
-            "instance": {"ip": "10.0.0.1", "port": 80, "metadata": {"k": "x".repeat(characters - 1)}}});
+            "instance": {"ip": "127.0.0.1", "port": 80, "metadata": {"k": "x".repeat(characters - 1)}}});
         let over_grpc = client.request("InstanceRequest", &body).await.unwrap().is_success();
         let extra = format!("&metadata=k%3D{}", "x".repeat(characters - 1));
         (over_grpc, instance_request(cluster, 0, "POST", 81, &extra).await == "ok")
@@ -318,7 +318,7 @@ async fn partial_update_keeps_unspecified_fields() {
     ] {
         assert_eq!(instance_request(&cluster, 0, "POST", port, own).await, "ok");
         let path = format!(
-            "{path}?serviceName=DEFAULT_GROUP%40%40h&ip=10.0.0.1&port={port}&metadata=%7B%22a%22%3A%221%22%7D"
+            "{path}?serviceName=DEFAULT_GROUP%40%40h&ip=127.0.0.1&port={port}&metadata=%7B%22a%22%3A%221%22%7D"
         );
         let response = cluster.client(0).call(method, &path).await.unwrap();
         assert_eq!(response.status, 200, "{response:?}");

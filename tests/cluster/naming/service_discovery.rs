@@ -260,7 +260,7 @@ async fn persistent_instances_survive_cluster_restart() {
     let mut client = NamingClient::connect(&cluster, 0).await;
     let body = |kind: &str| {
         json!({"namespace": "public", "groupName": "DEFAULT_GROUP", "serviceName": "p", "type": kind,
-            "instance": {"ip": "10.0.0.1", "port": 80, "ephemeral": false}})
+            "instance": {"ip": "127.0.0.1", "port": 80, "ephemeral": false}})
     };
     let response =
         client.0.request("PersistentInstanceRequest", &body("registerInstance")).await.unwrap();

@@ -268,8 +268,8 @@ settings! {
     Auth {
         "auth" "auth" "QUORATE_AUTH" "MODE" "enforce, or off on loopback"
             "Access control mode of a new cluster: enforce, observe or off. observe records the \
-             requests that would be denied, but allows them. This setting applies only at \
-             bootstrap; change the mode later with `quorate auth`."
+             requests that would be denied, but allows them. This setting applies only \
+             until the cluster has a mode; change the mode later with `quorate auth`."
             nacos "nacos.core.auth.enabled";
         "first_password_file" "first-password-file" "QUORATE_FIRST_PASSWORD_FILE" "FILE" "none"
             "File with the password of the first administrator, nacos. It is used only while no \

@@ -88,8 +88,9 @@ fn missing_footer(script: &[u8]) -> Option<&'static str> {
     let formats = [
         ("-- MySQL dump", "-- Dump completed"),
         ("-- MariaDB dump", "-- Dump completed"),
-        ("-- PostgreSQL database dump", "-- PostgreSQL database dump complete"),
+        // A cluster's dump contains those of its databases, so it comes first.
         ("-- PostgreSQL database cluster dump", "-- PostgreSQL database cluster dump complete"),
+        ("-- PostgreSQL database dump", "-- PostgreSQL database dump complete"),
     ];
     let (_, footer) = formats.into_iter().find(|(header, _)| {
         lines().take(HEADER_LINES).any(|line| line.starts_with(header.as_bytes()))

@@ -312,8 +312,9 @@ where
 {
     let (parts, body) = request.into_parts();
     let is_small = body.size_hint().upper().is_some_and(|it| it <= MAX_DENIED_BODY_BYTES as u64);
-    let is_relevant =
-        body::has_form(&parts.headers) || denied_dry_run::has_json_flag(route_spec.route);
+    // A caller without a valid credential gets no wait for a JSON body, which names no key.
+    let is_relevant = body::has_form(&parts.headers)
+        || denied_dry_run::has_json_flag(route_spec.route) && !caller.is_unauthenticated();
     let buffered = if is_small && is_relevant {
         body::read_unauthenticated(&app, body, parts.uri.path()).await.ok()
     } else {

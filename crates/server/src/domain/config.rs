@@ -129,6 +129,18 @@ pub(crate) fn get<'a>(
     (resolved.filter(|resolved| !is_explicit || is_by_tag(resolved)), revision)
 }
 
+/// Returns the version that this client should receive, if it has the content that the client has just
+/// published with `md5`. That needs no read permission.
+pub(crate) fn own_version<'a>(
+    node: &Node,
+    key: &GroupKey,
+    labels: impl FnOnce() -> &'a ClientLabels,
+    md5: Md5,
+) -> Option<ResolvedConfig> {
+    let (resolved, _) = node.store().resolve(key, labels);
+    resolved.filter(|it| it.md5() == md5)
+}
+
 /// Returns a config's formal content and metadata.
 pub(crate) fn entry(node: &Node, key: &Allowed<Read, GroupKey>) -> Option<ConfigEntry> {
     node.store().config(key).0

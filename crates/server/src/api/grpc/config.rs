@@ -260,8 +260,9 @@ fn record_own_version(context: RequestContext<'_>, key: &GroupKey, md5: Md5) {
     if !connection.history.lock().has_only_read(key) {
         return;
     }
-    let (current, _) = app.node.store().resolve(key, || connection.labels());
-    let Some(own) = current.filter(|it| it.md5() == md5) else { return };
+    let Some(own) = config::own_version(&app.node, key, || connection.labels(), md5) else {
+        return;
+    };
     let version = Some(ReadVersion::from(&own));
     app.usage.record_read(key, &read_source::identify(context), version);
     connection.history.record_config(key, |it| it.read(key, version));

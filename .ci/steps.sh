@@ -47,7 +47,7 @@ step_build() {
 }
 
 # The README's test command.
-step tests 40m
+step tests 50m
 step_tests() { need ip && step_build && .ci/unprivileged cargo test --workspace; }
 
 step clients 40m

@@ -101,7 +101,6 @@ fn agent_card(name: &str) -> Value {
 #[tokio::test]
 async fn rejected_release_of_mcp_server_or_agent_is_a_problem_until_it_is_written() {
     let auth = AuthCluster::start(1).await;
-    auth.cluster.wait_for_feature_level().await;
     admin_ok(&auth.cluster, &["namespace", "create", "dev"]).await;
     let node = &auth.cluster.nodes()[0];
     let mut app = SdkConnection::open(node, "127.0.3.1", "orders", auth.token("dev")).await;

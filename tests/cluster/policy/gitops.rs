@@ -107,9 +107,12 @@ async fn wait_ends_when_rollout_cannot_start_and_next_commit_proceeds() {
         assert!(stopped.stdout.contains(text), "{stopped:?}");
     }
 
-    pipeline.check_out([Some("v3"), Some("hotfix"), None]);
+    let corrected = [Some("v3"), Some("hotfix"), None];
+    pipeline.check_out(corrected);
     assert_eq!(pipeline.submit(&[]).await, 2);
-    pipeline.approve(2).await;
+    ok(&admin.act(2, "approve").await);
+    admin.wait_for_state(2, "completed").await;
+    pipeline.assert_contents(corrected).await;
 }
 
 #[tokio::test]

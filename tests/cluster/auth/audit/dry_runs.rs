@@ -131,7 +131,6 @@ async fn denied_command_is_marked_only_with_dry_run_flag() {
 #[tokio::test]
 async fn precheck_header_hides_only_a_dry_run_that_passes() {
     let auth = AuthCluster::start(1).await;
-    auth.cluster.wait_for_feature_level().await;
     let headers = [
         ("accessToken", auth.token("dev")),
         ("Content-Type", "application/json"),

@@ -27,8 +27,8 @@ async fn link_out_of_work_tree_is_not_read() {
     let workspace = with_repository().await;
     workspace.write("plain/prod/G/a.txt", "one");
     link(&workspace, "repo/hop", "outside/prod/G/b.txt");
-    link(&workspace, "repo/root", "outside");
-    link(&workspace, "alias", "repo/root");
+    link(&workspace, "repo/tree", "outside");
+    link(&workspace, "alias", "repo/tree");
     let assert_rejected = async |line: &str| {
         let error = workspace.fails(line).await;
         assert!(error.contains(ESCAPE) && !error.contains(PRIVATE), "{line}: {error}");
@@ -47,7 +47,7 @@ async fn link_out_of_work_tree_is_not_read() {
         assert_rejected("config import ~/repo/configs --skip-invalid").await;
         workspace.delete(&name);
     }
-    for path in ["repo/root", "repo/root/prod/G", "repo/hop", "alias"] {
+    for path in ["repo/tree", "repo/tree/prod/G", "repo/hop", "alias"] {
         assert_rejected(&format!("apply -f ~/{path}")).await;
     }
 }
@@ -57,9 +57,9 @@ async fn export_writes_nothing_through_link_out_of_work_tree() {
     let workspace = with_repository().await;
     workspace.publish("prod/G/b.txt", "new").await;
     link(&workspace, "repo/configs/prod/G/b.txt", "outside/missing");
-    link(&workspace, "repo/root", "outside");
+    link(&workspace, "repo/tree", "outside");
     link(&workspace, "repo/all.zip", "outside/missing");
-    for path in ["configs", "root", "all.zip"] {
+    for path in ["configs", "tree", "all.zip"] {
         let error = workspace.fails(&format!("config export ~/repo/{path} -n prod --force")).await;
         assert_contains(&error, ESCAPE);
     }

@@ -225,6 +225,7 @@ impl AuditSubject {
             response.extensions_mut().remove().unwrap_or_default();
         self.fields.retain(|(name, _)| fields.iter().all(|(other, _)| other != name));
         self.fields.extend(fields);
+        let is_discarded = is_discarded || self.is_discarded;
         Self { resource: resource.or(self.resource), fields: self.fields, is_discarded }
     }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::auth::fixture::{AuthCluster, FORBIDDEN, admin_ok};
 use crate::harness::{
     Client, Cluster, CommandOutput, Key, Options, READY_TIMEOUT, cluster_command, cluster_status,
-    quorate, timed, wait_until, wait_until_eq,
+    quorate, wait_until, wait_until_eq,
 };
 
 /// The name of a backup that is older than any that a test takes.
@@ -179,13 +179,15 @@ async fn leader_crash_during_write_leaves_no_partial_backup() {
     assert!(!own.join(partial.trim_end_matches(".part")).exists());
 
     let next = wait_until("a backup after the crash", READY_TIMEOUT, async || {
-        let last = report(&survivor).await["lastSuccess"].take();
-        (name_millis(text(&last, "name")) > name_millis(&partial)).then_some(last)
-    });
-    let (next, _, scheduling_delay) = timed(next).await;
-    let delay = name_millis(text(&next, "name")) - name_millis(&partial);
-    let delay = Duration::from_millis(delay.try_into().unwrap());
-    assert!(delay <= INTERVAL + scheduling_delay, "{delay:?} {scheduling_delay:?}");
+        let mut status = report(&survivor).await;
+        if name_millis(text(&status["lastSuccess"], "name")) > name_millis(&partial) {
+            return Some(status["lastSuccess"].take());
+        }
+        // The election can take any time, but the interrupted backup must stay due.
+        assert!(status["nextRunAt"].as_i64().unwrap() <= name_millis(&partial), "{status}");
+        None
+    })
+    .await;
     wait_until_eq(false, async || own.join(&partial).exists()).await;
     for backup in [first, next] {
         let verified = quorate(&["backup", "verify", text(&backup, "url"), "--json"]).await;

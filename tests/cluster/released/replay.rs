@@ -25,9 +25,10 @@ const SERVER: &str = "server";
 
 /// The commands for which this CLI may reject the last release. The server's own CLI then runs the
 /// step, whose recorded result shows that the rejected command has changed nothing.
-const NEEDS_NEW_ROUTE: [&str; 25] = [
+const NEEDS_NEW_ROUTE: [&str; 26] = [
     "apply",
     "client show",
+    "cluster finish-upgrade",
     "config copy",
     "config create",
     "config delete",
@@ -285,7 +286,8 @@ impl Replay {
             return self.run_cli(QUORATE, words).await;
         }
         let (result, stderr) = self.run_cli(&self.binaries.cli, words).await;
-        if !stderr.contains("is too old for this command") {
+        let rejections = ["is too old for this command", "runs an earlier release"];
+        if !rejections.iter().any(|text| stderr.contains(text)) {
             return (result, stderr);
         }
         let step = words.join(" ");
